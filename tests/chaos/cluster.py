@@ -91,7 +91,9 @@ class Program:
         self.child.wait(60)
 
     def signal(self, how):
-        """The process may have exited, because Prometheus cannot start while a rule is invalid."""
+        """Sends SIGHUP or SIGTERM to the process, and any other signal to its process group. The
+        process may have exited, because Prometheus cannot start while a rule is invalid.
+        """
         kill = os.kill if how in (signal.SIGHUP, signal.SIGTERM) else os.killpg
         with contextlib.suppress(ProcessLookupError):
             if self.is_wanted:
@@ -116,9 +118,15 @@ class Program:
                 return 0, b""
 
     def clock_error(self):
+        """Returns the seconds by which the Date header of the last response is ahead of
+        real time.
+        """
         return email.utils.parsedate_to_datetime(self.date).timestamp() - time.time()
 
     def shift_libc_clock(self, seconds):
+        """Shifts the program's clock from its next start, by preloading a library that reads the
+        offset from a file.
+        """
         library = self.home / "skewed_clock.so"
         offset = self.home / "skew"
         subprocess.run(
@@ -128,7 +136,9 @@ class Program:
         self.env.update(LD_PRELOAD=str(library), SKEW_FILE=str(offset))
 
     def shift_go_clock(self, seconds):
-        """Go does not read the clock through libc, so this runs a patched copy of the program."""
+        """Shifts the clock of a Go program from its next start. Go does not read the clock through
+        libc, so this copies the binary and patches the epoch constant that time.Now() adds.
+        """
         original = Path(self.argv[0])
         (self.home / "bin").mkdir()
         program = Path(shutil.copy(original, self.home / "bin"))
@@ -152,12 +162,18 @@ class Node:
     """
 
     def __init__(self, paths, schedule, index):
+        """Creates the namespace and defines the programs, without starting them. `alerting` is the
+        program that sends notifications, and `scraping` the one that evaluates rules. Either can be
+        None. In the combined layout, one tocsin has both roles.
+        """
         self.index, self.ip = index, f"10.0.{index}.2"
         self.home = Path(f"node{index}").resolve()
         self.lock = threading.Lock()  # Serializes starts, stops, pauses and reloads.
         self.home.mkdir()
         self.connect()
         timers = schedule.timers
+
+        # This is the path of tocsin, or false if the node runs Alertmanager.
         server = index not in schedule.alertmanagers and paths.get("tocsin")
         cluster = [
             f"--cluster.listen-address={self.ip}:9094",
@@ -189,6 +205,9 @@ class Node:
                 9093,
                 alerting,
             )
+
+        # In the combined layout, each Alertmanager has its own Prometheus. The other layouts have a
+        # Prometheus pair on nodes 0 and 1.
         if not self.scraping and (self.alerting if schedule.layout == "combined" else index < 2):
             url = (
                 f"--web.external-url=http://prometheus{'' if schedule.has_one_url else index}:9090"
@@ -203,6 +222,8 @@ class Node:
             )
 
         self.programs = [p for p in dict.fromkeys([self.alerting, self.scraping]) if p]
+
+        # These programs restart and pause together, because they correspond to one tocsin.
         self.replica = (
             self.programs
             if schedule.layout == "combined"
@@ -215,6 +236,9 @@ class Node:
                 program.shift_go_clock(schedule.clocks[index])
 
     def connect(self):
+        """Creates the network namespace, which a sleeping process keeps alive, and links it to the
+        hub with a veth pair. `enter` becomes the prefix that runs a command in it.
+        """
         holder = subprocess.Popen(
             ["unshare", "--net", "sh", "-c", "echo && exec sleep infinity"], stdout=subprocess.PIPE
         )
@@ -241,8 +265,8 @@ class Node:
         )
 
     def start_exited(self):
-        """The service manager. It holds the lock until the programs are ready, because an
-        earlier SIGHUP could end them.
+        """Starts the programs that should be running but are not, as a service manager would. Holds
+        the lock for up to 10 s until they are ready, because an earlier SIGHUP could end them.
         """
         with self.lock:
             exited = [

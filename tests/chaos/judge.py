@@ -37,6 +37,9 @@ class Case:
     """
 
     def __init__(self, schedule, subject, channel, start, end):
+        """The alert `subject` is active from `start` to `end`, in seconds of the schedule.
+        `channel` names the integration: pager, chat or mail.
+        """
         self.schedule = schedule
         self.subject = subject
         self.channel = channel
@@ -49,13 +52,19 @@ class Case:
         self.next_start = min(
             (a for a, _ in subject.incidents if a > start), default=schedule.seconds
         )
+
+        # The sides may differ by one group_interval, plus their delay in noticing a change.
         self.tolerance = self.interval + subject.slack
 
     def times(self, side, status, since, until, channel=None):
+        """Returns the times in [since, until] at which a side sent the alert with this status."""
         notices = side.notices[channel or self.channel, self.subject.labels["id"]]
         return [n.time for n in notices if n.status == status and since <= n.time <= until]
 
     def pages(self, side):
+        """Returns the times of a side's firing notifications for this incident. They may arrive a
+        little after its end, but not after the start of the alert's next incident.
+        """
         return self.times(
             side,
             "firing",
@@ -64,14 +73,18 @@ class Case:
         )
 
     def last(self, side, before, channel=None):
+        """Returns a side's last notice of the alert before a time. Without one, the
+        status is None.
+        """
         notices = side.notices[channel or self.channel, self.subject.labels["id"]]
         return max(
             (n for n in notices if n.time < before), default=Notice(float("-inf"), None, None)
         )
 
     def deadline(self, moment, allowance):
-        """One side notified at this moment. Returns the time by which the other has had an
-        undisturbed chance to do the same.
+        """Returns the time by which one side must notify, given that the other did at `moment`. It
+        has `allowance` seconds, counted again from 2 s after any outage that interrupts them. The
+        result is infinite if the alert is muted in that period.
         """
         if overlaps(self.mutes, moment, moment + allowance):
             return float("inf")
@@ -103,6 +116,10 @@ class Case:
         )
 
     def check_page(self, own, other):
+        """Checks that `own` sends its first firing notification soon after `other`. Returns "good",
+        "late", or "lost" if it sends none. Returns None if `other` sends none, or if the incident
+        ends before the deadline.
+        """
         own_pages, other_pages = self.pages(own), self.pages(other)
         reference = max(other_pages[0], self.start + self.subject.wait) if other_pages else self.end
         deadline = self.deadline(
@@ -132,8 +149,9 @@ class Case:
         return "late" if own_pages else "lost"
 
     def copy_allowance(self, closed):
-        """Returns how long a copy may delay a resolution that the other side sent at `closed`. That
-        is one lifetime if a replica can have missed a report, and otherwise 0.
+        """Returns the extra seconds allowed for a resolution that the other side sent at `closed`.
+        A replica that missed a report may keep its copy of the alert until that expires, so the
+        result is one alert lifetime if that can have happened, and otherwise 0.
         """
         schedule = self.schedule
         gaps = [op[:2] for op in schedule.operations if op.kind in GAPS]
@@ -145,11 +163,15 @@ class Case:
         return schedule.lifetime if may_be_copy else 0
 
     def check_resolution(self, own, other):
+        """Checks that `own` resolves the incident soon after `other`. Returns "open" if it is still
+        firing at the deadline, and otherwise "good". Returns None if `own` never paged, `other` did
+        not resolve it, or a mute, an outage or the next incident interferes.
+        """
         closings = self.times(other, "resolved", self.end, self.next_start)
         if not closings:
             return None
         deadline = closings[0] + self.copy_allowance(closings[0]) + self.tolerance
-        # mute_action waits for the others.
+        # With mute_action, a resolution can wait for the group's other alerts, so all mutes count.
         mutes = [period for a in self.members for period in self.schedule.mutes(a, self.channel)]
         if (
             deadline > self.next_start
@@ -166,6 +188,10 @@ class Case:
         )
 
     def check_repeats(self, own, other):
+        """Checks that `own` repeats its notification while the alert fires. Returns "unrepeated"
+        for an undisturbed gap longer than repeat_interval plus tolerances, during which `other` did
+        notify. The pager is not judged, because its route does not repeat within a run.
+        """
         timers = self.schedule.timers
         pages = [t for t in self.pages(own) if t < self.end]
         longest = timers.repeat + self.tolerance + self.schedule.count * timers.peer_timeout
@@ -182,8 +208,10 @@ class Case:
         return "good"
 
     def check_escalation(self, own, other):
-        """By the manual, a step follows the first page unless the alert is muted, acknowledged
-        or due its resolution meanwhile.
+        """Checks that the receiver "manager" is notified `escalate_after` seconds after the first
+        page, plus tolerances. Returns "good" or "unescalated". Returns None if this side never
+        escalates, or the alert is muted, acknowledged, resolved or in an outage before the
+        deadline. `other` is unused because Alertmanager has no escalation.
         """
         if (
             self.channel != "pager"
@@ -214,12 +242,15 @@ class Case:
         )
 
     def count_noise(self, own, other):
-        """Figures that luck affects too. They are comparable only in their sum."""
+        """Returns this incident's share of the figures that depend on timing, and are therefore
+        comparable only as totals. An "ignored ack" is an escalation more than 3 s after an
+        acknowledgement. A "false resolution" is one that is sent while the incident lasts.
+        """
         pages, others = self.pages(own), self.pages(other)
         acks = self.times(own, "acknowledged", self.start, self.end, "ack")
         steps = self.times(own, "firing", self.start, self.end, "manager")
         resolutions = self.times(own, "resolved", pages[0], self.end) if pages else []
-        # A replica may not have had the acknowledgement.
+        # A network fault can keep the acknowledgement from the replica that escalates.
         cuts = [op[:2] for op in self.schedule.operations if op.kind in NETWORK_FAULTS]
         ignores_ack = (
             self.channel == "pager"
@@ -276,9 +307,9 @@ def count_duplicates(schedule, side):
 
 
 def count_merged(schedule, own, other):
-    """A pager opens one incident for each group, and wakes nobody for news about an open one.
-    Counts how often a group was calm for over group_interval and only the other side closed it
-    before its next incident.
+    """Counts the incidents that a pager would merge into the previous one, and so page nobody for.
+    That happens if a group had no firing alert for over group_interval, and `other` resolved it
+    before its next incident but `own` did not.
     """
     count = 0
     for name in {a.labels["group"] for a in schedule.alerts}:
@@ -297,7 +328,10 @@ def count_merged(schedule, own, other):
 
 
 def judge(schedule, own, other):
-    """Returns one side's counts, and its failures."""
+    """Runs all checks on each incident and integration of the side `own`, with `other` as the
+    reference. Returns a Counter of verdicts and figures, and a dict that maps (verdict, alert ID,
+    channel, incident start) to the Case of each failure.
+    """
     counts = collections.Counter(
         {
             "duplicates": count_duplicates(schedule, own),
@@ -341,6 +375,8 @@ def judge(schedule, own, other):
 
 
 INTEGRATIONS = dict(pager="pager/webhook[0]", chat="chat/webhook[0]", mail="chat/webhook[1]")
+
+# With any of these operations, a replica may not know whether a notification was delivered.
 UNDECIDABLE = {*GAPS, "slow", "hang"}
 
 
@@ -362,6 +398,9 @@ def check_outcomes(schedule, side):
                 own = [pages[c] for c in channels if INTEGRATIONS[c].startswith(receiver)]
                 count = replica["notified"][name].get(receiver, 0)
                 checks = checks + 1
+
+                # A replica must never count more notified incidents than the receiver got pages. In
+                # a decidable run, it must count one if a page arrived before the last 5 s.
                 early = any(time < schedule.seconds - 5 for times in own for time in times)
                 if count > sum(map(len, own)) or (is_decidable and count < early):
                     wrong.append(f"{name} has {count} notified at {receiver}, which got {own}")
@@ -373,10 +412,13 @@ def check_outcomes(schedule, side):
 
 
 def check_missed(schedule, subject, pages, missed):
-    """`pages` has the times for each channel. `missed` has the outcome, the start and the end of
-    each incident that is reported to have reached nobody.
+    """Yields a description of each error in a replica's list of missed incidents for one alert.
+    `missed` has the outcome, the start and the end of each incident that is reported to have
+    reached nobody. `pages` has the times of the actual firing notifications for each channel.
     """
     timers, name = schedule.timers, subject.labels["id"]
+
+    # An outcome must be final this many seconds after its incident ends.
     settled = schedule.lifetime + 3 * max(timers.group_interval, 10) + 3 * timers.peer_timeout
     times = [time for channel_times in pages.values() for time in channel_times]
     for outcome, began, ended in missed:

@@ -45,6 +45,7 @@ class Fixture(HttpServer):
         protocol_version = "HTTP/1.1"
 
         def node(self):
+            """Returns the index of the requesting node, whose address is 10.0.INDEX.2."""
             return int(self.client_address[0].split(".")[2])
 
         def do_GET(self):
@@ -80,6 +81,10 @@ class Sender:
         self.states = {}  # For each alert: whether it is active, its report, and its send time.
 
     def due_report(self, alert, tick):
+        """Returns the API v2 alert to post at second `tick`, or None. An alert is posted when it
+        starts or ends, and again at the resend interval. Only Prometheus resends resolved alerts. A
+        "lapsing" client posts no end, and leaves that to resolve_timeout.
+        """
         is_active = alert.is_active(tick - self.lag)
         was_active, report, sent = self.states.get(alert.labels["id"], (False, None, 0))
         if is_active and not was_active:
@@ -107,6 +112,9 @@ class Sender:
             self.backends.rotate()
 
     def run(self):
+        """Posts the due alerts once a second, to all running replicas or, for the source
+        "balanced", to one. After a "rename" outage, the generator URL has a new host name.
+        """
         balancer = concurrent.futures.ThreadPoolExecutor(1)
         queues = {program: concurrent.futures.ThreadPoolExecutor(1) for program in self.backends}
         for tick in range(self.player.schedule.seconds):
@@ -132,6 +140,9 @@ class Player:
     """
 
     def __init__(self, paths, schedule):
+        """Sets up the network and the configuration, starts all programs except the spare replica,
+        and waits until they are ready.
+        """
         self.schedule = schedule
         self.zero = math.inf
         self.messages = []
@@ -141,6 +152,9 @@ class Player:
         self.revoked = set()
         self.unused = []
         self.muted_minutes = []
+
+        # These describe the rule files: each rule's group, how often each rule was edited, and
+        # whether a file has a syntax error.
         self.groups = [rule % 3 for rule in range(len(RULE_WAITS))]
         self.edits = collections.Counter()
         self.typo = False
@@ -170,6 +184,9 @@ class Player:
             require(abs(error) < 8, "a shifted clock; try --without=clock")
 
     def is_ready(self, program):
+        """Returns true once a program has scraped the target and sees all replicas in a ready
+        cluster. Each condition applies only if the program has that role.
+        """
         if (
             program is program.node.scraping
             and b'"value"' not in program.request("/api/v1/query?query=up")[1]
@@ -185,6 +202,12 @@ class Player:
         ) == ("ready", self.schedule.count)
 
     def alerting_config(self):
+        """Returns the Alertmanager configuration. Every scheduled alert goes to the pager, and
+        those with a team label also go to chat and mail. With tocsin's extensions, the pager
+        escalates to "manager" and falls back to "spare". Without muted minutes, the mute interval
+        is the year 2000, which never matches.
+        """
+
         def receiver(name, *paths):
             return dict(
                 name=name,
@@ -244,8 +267,8 @@ class Player:
         }
 
     def write_config(self, node):
-        """Each node scrapes another path, and so at another moment. Relative file names give
-        both sides the same evaluation times.
+        """Writes the configuration files of a node. Each node scrapes a different path, and so at a
+        different moment. Relative file names give both sides the same evaluation times.
         """
         interval = f"{self.schedule.timers.evaluation}s"
         targets = [f"{n.ip}:9093" for n in self.nodes if n.alerting]
@@ -272,6 +295,10 @@ class Player:
             replace_file(node.home / f"{program.name}.yml", config)
 
     def write_rules(self):
+        """Writes the rule files that all nodes share. The alert ruleN fires while the metric ruleN
+        is 1. An edit changes its threshold, which stays below 1 and so gives the same result. The
+        group "new" has a syntax error while `typo` is set.
+        """
         rules = [
             {
                 "alert": f"rule{n}",
@@ -311,6 +338,8 @@ class Player:
             self.write_config(node)
             if node.alerting:
                 node.reload(node.alerting)
+
+        # Each tuple has a source, its lag in seconds, and the operation that interrupts it.
         for sender in (
             ("pair", 0),
             ("pair", 1, "partner"),
@@ -333,6 +362,8 @@ class Player:
                 for start, _ in subject.firings()
                 if self.has_extensions and subject.is_acknowledged
             ]
+
+        # Empty events every 2 s detect stalls, and keep the loop running until the end.
         events += [(tick, None) for tick in range(0, schedule.seconds + 2, 2)]
         for node in self.nodes:
             background(self.supervise, node)
@@ -389,6 +420,7 @@ class Player:
         time.sleep(max(moment - self.now(), 0))
 
     def current(self, *kinds):
+        """Returns an operation of one of these kinds that is in progress, or None."""
         return next(
             (
                 op
@@ -401,6 +433,9 @@ class Player:
     # The target, the receivers, the senders and the people
 
     def scrape(self, node):
+        """Returns the status and the body of a scrape. Each rule alert has a series that is 1
+        during its incidents and otherwise 0. A "blind" operation fails the scrapes of one node.
+        """
         fault, now, lines = self.current("blind"), self.now(), []
         for subject in (a for a in self.schedule.alerts if a.source == "rule"):
             labels = ",".join(
@@ -410,6 +445,9 @@ class Player:
         return (500, b"") if fault and fault.node == node else (200, "".join(lines).encode())
 
     def receive(self, node, path, message):
+        """Returns the HTTP status for a webhook from a node, and records the message if it is
+        accepted. A revoked URL gets 401, and a receiver fault delays or fails the response.
+        """
         arrived = round(self.now(), 1)
         fault = self.current(*RECEIVER_FAULTS)
         status = 401 if path in self.revoked else 200
@@ -433,6 +471,9 @@ class Player:
         return status
 
     def add_silence(self, subject, end):
+        """Silences an alert until `end`, retrying until a replica accepts the request. The start is
+        two hours ago, so that it is also in the past for a replica with a wrong clock.
+        """
         body = dict(
             startsAt=timestamp(-7200),
             endsAt=timestamp(end - self.now()),
@@ -448,6 +489,9 @@ class Player:
         )
 
     def acknowledge(self, subject):
+        """Acknowledges an alert on the first replica that has it and accepts the request. Records
+        that for the judge as a message on the channel "ack".
+        """
         for node in self.replicas:
             status, body = node.alerting.request(
                 f"/api/v2/alerts?filter=id%3D{subject.labels['id']}", timeout=2
@@ -474,6 +518,9 @@ class Player:
     # its node.
 
     def do_restart(self, op):
+        """Stops a replica until the operation ends. "wipe" and "replace" delete its data, and
+        "clone" replaces the data with a copy from another replica.
+        """
         node = self.nodes[op.node]
         programs = node.programs if op.kind in ("drain", "reboot") else node.replica
         node.stop(
@@ -500,11 +547,15 @@ class Player:
     do_replace = do_reboot = do_upgrade
 
     def do_scale(self, op):
+        """Runs the spare replica for the length of the operation, and then deletes its data."""
         self.nodes[-1].start(self.nodes[-1].replica)
         self.sleep_until(op.end)
         self.nodes[-1].stop(self.nodes[-1].replica, wipe=True)
 
     def do_partner(self, op):
+        """Stops one Prometheus of the pair during the operation. The combined layout has
+        no pair.
+        """
         if self.schedule.layout != "combined":
             self.nodes[op.node].stop([self.nodes[op.node].scraping])
             self.sleep_until(op.end)
@@ -526,7 +577,11 @@ class Player:
                     os.kill(pid, signal.SIGKILL)
 
     def do_partition(self, op):
-        """Only an isolated node also loses the hub. The other faults are between nodes."""
+        """Drops a node's packets with nftables until the operation ends. "partition" drops all
+        traffic with other nodes, "oneway" one direction of it, "loss" 15% of it, and "link" the
+        traffic with one neighbor. "isolate" also cuts the node off from the hub, which has the
+        senders, the receivers and the scrape target.
+        """
         node = self.nodes[op.node].ip
         neighbor = self.replicas[op.node - 1].ip
         both_ways = [f"ip saddr {node}", f"ip daddr {node}"]
@@ -558,6 +613,7 @@ class Player:
             background(node.reload, getattr(node, role))
 
     def do_rollout(self, op):
+        """Rolls out a configuration change that affects no alert: one more unused receiver."""
         self.unused.append(f"unused{op.start}")
         self.roll(op, "alerting")
 
@@ -574,11 +630,15 @@ class Player:
         self.roll(op, "scraping")
 
     def do_move(self, op):
+        """Moves a rule to the next of the three rule groups, and reloads the nodes in turn."""
         self.groups[op.rule] = (self.groups[op.rule] + 1) % 3
         self.write_rules()
         self.roll(op, "scraping")
 
     def do_invalid(self, op):
+        """Puts a syntax error into a rule file when the operation starts, and removes it when the
+        operation ends. All nodes reload at both moments.
+        """
         for moment, typo in ((op.start, True), (op.end, False)):
             self.sleep_until(moment)
             self.typo = typo
@@ -592,6 +652,7 @@ def replace_file(path, content):
 
 
 def abandon(kind, error, trace):
+    """Prints an uncaught exception of any thread and exits, which ends the whole cluster."""
     traceback.print_exception(kind, error, None if kind is SetupError else trace)
     os._exit(1)
 

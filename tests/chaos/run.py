@@ -50,6 +50,7 @@ Result = collections.namedtuple("Result", "schedule own upstream confirmed")
 
 
 def programs_by_side(opt):
+    """Returns the program paths of the side under test, followed by those of the reference side."""
     upstream = dict(alertmanager=opt.alertmanager, prometheus=opt.prometheus)
     if opt.control:
         return dict(control=upstream, upstream=upstream)
@@ -82,6 +83,8 @@ def play(opt, schedule):
 
         for side, player in players.items():
             require(player.stdout.readline(), f"the {side} cluster to start")
+
+        # Both clusters are ready. Send them the Unix time at which the schedule starts.
         zero = time.time() + 2
         if schedule.windows:
             zero += 60 - zero % 60  # Time intervals consist of whole minutes.
@@ -139,6 +142,7 @@ def run_seed(opt, seed):
 
 
 def print_table(title, side, results):
+    """Prints a Markdown table with the totals of `side` and of upstream over these seeds."""
     if not results:
         return
     print(f"\n| {title} | {side} | Alertmanager and Prometheus |\n|---|--:|--:|")
@@ -152,6 +156,7 @@ def print_table(title, side, results):
 
 
 def parse_seeds(text):
+    """Expands a list such as "1-3,7" to [1, 2, 3, 7]."""
     seeds = []
     for part in text.split(","):
         first, _, last = part.partition("-")
@@ -211,6 +216,9 @@ def main():
     side, _ = programs_by_side(opt)
     print_table("Correct clocks", side, [r for r in results if not r.schedule.clocks])
     print_table("One wrong clock", side, [r for r in results if r.schedule.clocks])
+
+    # A seed passes if at least one incident was judged, no failure recurred in the second run, and
+    # no replica reported a wrong outcome.
     passed = sum(
         1 for r in results if r.own["judged"] and not r.confirmed and not r.own["wrong outcomes"]
     )

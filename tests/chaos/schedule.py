@@ -83,6 +83,9 @@ class Alert:
         return overlaps(self.incidents, now, now)
 
     def firings(self):
+        """Returns the (start, end) periods in which the alert may fire: from the end of the pending
+        period of each incident until `linger` seconds after the incident.
+        """
         return [(start + self.wait, end + self.linger) for start, end in self.incidents]
 
 
@@ -97,6 +100,8 @@ class Schedule:
         self.arguments = [seed, timers, seconds, without, attempt]
         self.timers, self.seconds = TIMERS[timers], seconds
         self.lifetime, self.escalate_after = 4 * self.timers.resend, 20 * self.timers.stretch
+
+        # Incidents end by this time, so that their alerts can expire and be resolved in the run.
         self.calm_from = seconds - self.lifetime - self.timers.group_interval
         self.layout = rng.choices(("combined", "split", "mixed"), (4, 4, 1))[0]
         self.count = rng.choice((2, 3) if self.layout == "mixed" else (1, 2, 2, 3, 3, 3))
@@ -110,15 +115,20 @@ class Schedule:
         def feature(name, probability):
             return rng.random() < probability and name not in without
 
+        # In some seeds, the clock of one replica is wrong by this many seconds.
         clocks = {rng.randrange(self.count): rng.choice((-600, -60, -10, 10, 60, 600))}
         self.clocks = clocks if feature("clock", 0.08) and self.count > 1 else {}
         self.hourly, self.extensions = (
             feature("hourly", 0.3),
             feature("extensions", 0.5) and self.layout != "mixed",
         )
+
+        # In some seeds, a time interval mutes the chat route for whole minutes.
         window = 60 * rng.randrange(self.calm_from // 60 or 1)
         minutes = rng.randint(1, max(self.timers.stretch // 2, 1))
         self.windows = [(window, window + 60 * minutes)] * feature("window", 0.4)
+
+        # Each lane is a sequence of related operations. The first one has the node faults.
         lanes = [
             list(self.draw_operations(rng, *lane, 2 * attempt))
             for lane in LANES
@@ -129,6 +139,10 @@ class Schedule:
         self.stalls = []  # The periods in which the machine did not keep up with a run.
 
     def draw_operations(self, rng, kinds, gaps, delay):
+        """Yields random operations that do not overlap, all shifted by `delay` seconds. `kinds`
+        maps each kind to its range of durations, which is sampled log-uniformly. `gaps` is the
+        range of seconds between operations. Longer timers stretch both ranges.
+        """
         impossible = [] if self.layout == "combined" else ["crash"]
         if self.count == 1:
             impossible += ["clone", "scale", "replace", *NETWORK_FAULTS[1:]]
@@ -156,8 +170,9 @@ class Schedule:
             start = end + rng.randint(*gaps) * spacing
 
     def draw_alerts(self, rng, without):
-        """The pager's groups have 1 to 12 alerts. A third of the alerts also go to the larger
-        groups of the chat route.
+        """Returns the random alerts. The pager's groups have 1 to 12 alerts. A third of the alerts
+        also go to the larger groups of the chat route, a tenth are inhibited by another alert, and
+        an eighth are silenced once.
         """
         alerts, stretch = [], self.timers.stretch
         while len(alerts) < self.timers.alerts:
@@ -185,6 +200,10 @@ class Schedule:
         return alerts
 
     def draw_alert(self, rng, number, group):
+        """Returns an alert with a random source, most often a rule, and random incidents. Before
+        scaling by `pace`, each incident fires for 15 to 70 s, and the next follows after 12 to 70
+        s.
+        """
         source = rng.choices(SOURCES, (1, 1, 1, 1, 1, 8))[0]
         rule = rng.randrange(len(RULE_WAITS))
         timers = self.timers
@@ -208,6 +227,7 @@ class Schedule:
         return drawn
 
     def members(self, subject, channel):
+        """Returns the alerts in the same notification group as `subject`, including itself."""
         return [
             a
             for a in self.alerts
@@ -215,12 +235,18 @@ class Schedule:
         ]
 
     def mutes(self, subject, channel):
+        """Returns the periods in which a silence, an inhibition or a time interval mutes
+        an alert.
+        """
         return subject.silences + subject.inhibitions + self.windows * (channel in ("chat", "mail"))
 
     def outages(self, subject):
-        """The periods in which even a perfect system might be unable to notify this alert."""
+        """Yields the (start, end) periods in which even a perfect system might be unable to notify
+        this alert. The period of an operation includes time to recover and to be pending again.
+        """
         yield from self.stalls
         for op in self.operations:
+            # No replica can take over if all are affected, or if only one has a correct clock.
             is_alone = op.node is None or self.count - len(self.clocks) == 1
             if (
                 (is_alone and op.kind in (*NODE_FAULTS, "isolate", "fail", "hang"))

@@ -39,7 +39,10 @@ def input_directories(name):
 
 
 def keep(program, found):
-    """Selects from the stored inputs and those in the directory `found`."""
+    """Rewrites corpus/NAME.txt with a small subset of its inputs and of those in the directory
+    `found`. libFuzzer selects a subset with the same coverage. The longest inputs are then dropped
+    until the file fits into FILE_BYTES_MAX.
+    """
     name, chosen, lines = os.path.basename(program), tempfile.mkdtemp(), []
     subprocess.run(
         [
@@ -68,6 +71,9 @@ def keep(program, found):
 
 
 def main(action, program):
+    """Runs a libFuzzer program and returns its exit status. "replay" runs each stored input once.
+    "search" also generates inputs, and saves new ones in the build directory.
+    """
     name = os.path.basename(program)
     found = os.path.join(os.path.dirname(os.path.dirname(program)), "corpus", name)
     os.makedirs(found, exist_ok=True)

@@ -13,6 +13,8 @@ static NORETURN void die(const char *what, const struct err *err)
     abort();
 }
 
+/* Resets the fixture and creates empty stores. The settings are Alertmanager's defaults: a
+ * retention of 120 h, a peer timeout of 15 s, and garbage collection of alerts every 30 min. */
 static void init_stores(struct alert_fixture *fixture, uint64_t seed)
 {
     *fixture = (struct alert_fixture){ .now = { ALERT_FIXTURE_START },
@@ -123,13 +125,15 @@ static size_t add_windows(struct notify_window *windows, const struct named_inte
     return count;
 }
 
+/* Compiles the receivers, time intervals, inhibition rules and routes of a YAML configuration, or
+ * aborts if it is invalid. The parsed data is freed with the last reference to the receivers. */
 struct dispatch_config alert_fixture_read(const char *yaml)
 {
     struct err err = { 0 };
     struct config_owner *owner = MEM_NEW(struct config_owner);
     arena_init(&owner->arena, ARENA_NO_LIMIT);
     struct config_options options = { .path = STR("alertmanager.yml") };
-    if (!config_load(str_c(yaml), &options, &owner->config, NULL, &err))
+    if (!config_load(str_c(yaml), &options, &owner->config, /*notices=*/NULL, &err))
         die("configuration", &err);
     const struct config *config = owner->config;
 
@@ -216,6 +220,7 @@ struct labels alert_fixture_labels(struct alert_fixture *fixture, const char *te
     return labels_copy(&fixture->arena, labels_normalize(labels, count));
 }
 
+/* Posts an alert with labels such as "a=b,c=d". Both times are relative to the virtual clock. */
 enum alert_change alert_fixture_post_at(struct alert_fixture *fixture, const char *labels,
                                         int64_t starts_ms, int64_t ends_ms)
 {
@@ -245,6 +250,8 @@ struct alert_slot *alert_fixture_slot(struct alert_fixture *fixture, const char 
                            labels_fingerprint(alert_fixture_labels(fixture, labels)));
 }
 
+/* Creates a silence with equality matchers such as "a=b,c=d", and returns its ID. Both times are
+ * relative to the virtual clock. */
 struct str alert_fixture_silence(struct alert_fixture *fixture, const char *matchers,
                                  int64_t starts_ms, int64_t ends_ms)
 {
@@ -421,6 +428,8 @@ static struct alert_fixture_pending *first_pending(struct alert_fixture *fixture
     return first;
 }
 
+/* Advances the virtual clock by ms, stopping at each dispatcher deadline and receiver response. If
+ * both are due at the same time, the response comes first. */
 void alert_fixture_run(struct alert_fixture *fixture, int64_t ms)
 {
     mono_ms end = mono_add(fixture->now, ms);

@@ -49,6 +49,8 @@ uint64_t alloc_live_bytes(void)
 uint64_t alloc_live_bytes(void)
 {
     const struct mallinfo2 info = mallinfo2();
+
+    /* Add the bytes in use on the heap and those in separately mapped blocks. */
     return info.uordblks + info.hblkhd;
 }
 

@@ -50,6 +50,8 @@ static struct str *symbols_of(struct arena *arena, size_t series)
     return symbols;
 }
 
+/* Writes a block with the series m{n="0"}, m{n="1"} and so on into the temporary directory "given",
+ * and uploads it as a Thanos sidecar would at the block's end time. */
 bool give_block(struct bucket *bucket, struct fs *fs, const struct ulid *ulid,
                 const struct given_block *spec, struct err *err)
 {

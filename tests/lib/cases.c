@@ -99,7 +99,8 @@ static void quote_big_integers(struct str text, struct buf *out)
     }
 }
 
-/* Parses one JSON value. If that fails, it counts a failed case and returns NULL. */
+/* Parses one JSON value, or counts a failed case and returns NULL. Integers that overflow in
+ * jansson become strings. path and line are used only in the failure message. */
 static json_t *parse_json(const char *path, size_t line, struct str text)
 {
     json_error_t error;
@@ -161,6 +162,8 @@ static void apply_overrides(const json_t *overrides, const char *relative, json_
     }
 }
 
+/* Calls run_case for the JSON value on each non-empty line of a file. overrides.json first replaces
+ * the expectations from which tocsin differs on purpose. */
 void cases_jsonl(const char *relative, case_runner *run_case, void *arg)
 {
     struct buf text = { 0 };

@@ -105,6 +105,7 @@ bool gossip_sim_is_up(const struct gossip_sim *sim, size_t index)
     return sim->nodes[index].up;
 }
 
+/* Returns a node's gossip metadata. The first nodes act as Alertmanagers, which have none. */
 static struct str meta_of(const struct gossip_sim *sim, size_t index)
 {
     return index < sim->config.alertmanagers ? STR_EMPTY : STR(TOCSIN_META);
@@ -200,6 +201,7 @@ static void schedule_input(struct gossip_sim *sim, size_t to, struct gossip_even
 
 /* ---- The network ---- */
 
+/* Sends a UDP packet, which may be duplicated. Each copy is lost or delayed independently. */
 static void send_packet(struct gossip_sim *sim, size_t from, struct gossip_addr addr,
                         struct str packet)
 {
@@ -408,7 +410,7 @@ static void step_gossip(struct gossip_sim *sim, size_t index, struct gossip_even
 static void start_lookup(struct gossip_sim *sim, size_t index, const struct peer_effect *lookup)
 {
     uint64_t named_index = 0;
-    const bool valid = num_parse_u64(lookup->host, 10, &named_index);
+    const bool valid = num_parse_u64(lookup->host, /*base=*/10, &named_index);
     ASSERT(valid);
 
     struct event *result = event_new(sim, EVENT_RESOLVED, index);
@@ -456,6 +458,7 @@ static void step_peer_layer(struct gossip_sim *sim, size_t index, struct peer_ev
 
 /* ---- Starting and stopping nodes ---- */
 
+/* Draws an encryption nonce from the seeded generator `arg`, so that runs are repeatable. */
 static void sim_nonce(void *arg, uint8_t nonce[12])
 {
     rng_bytes(arg, nonce, 12);
@@ -502,6 +505,7 @@ static void resume(struct gossip_sim *sim, size_t index)
     node->waiting_last = &node->waiting;
 }
 
+/* Stops a node as SIGKILL would. The new process number invalidates its scheduled events. */
 void gossip_sim_crash(struct gossip_sim *sim, size_t index)
 {
     struct sim_node *node = &sim->nodes[index];
@@ -575,7 +579,7 @@ static struct gossip *new_gossip(struct gossip_sim *sim, size_t index)
     if (sim->config.pushpull_interval_ms)
         config.pushpull_interval_ms = sim->config.pushpull_interval_ms;
     if (sim->config.encrypted) {
-        config.keyring = gossip_keyring_of(&STR("0123456789abcdef"), 1, &err);
+        config.keyring = gossip_keyring_of(&STR("0123456789abcdef"), /*count=*/1, &err);
         config.nonce = sim_nonce;
         config.nonce_arg = &sim->rng;
     }
@@ -585,6 +589,7 @@ static struct gossip *new_gossip(struct gossip_sim *sim, size_t index)
     return gossip;
 }
 
+/* Starts a node that is down. A generation other than 0 gives it a new name at the same address. */
 void gossip_sim_start(struct gossip_sim *sim, size_t index, unsigned generation)
 {
     struct sim_node *node = &sim->nodes[index];
@@ -665,6 +670,8 @@ static void handle_connect(struct gossip_sim *sim, size_t index, struct endpoint
                                        .addr = addr_of(client.node) });
 }
 
+/* Runs the timers of the gossip layer and of the peer layer that are due on the node's own
+ * clock. */
 static void handle_timer(struct gossip_sim *sim, size_t index)
 {
     struct sim_node *node = &sim->nodes[index];
@@ -783,6 +790,7 @@ static bool lists_only_running_nodes(const struct gossip_sim *sim, const struct 
     return true;
 }
 
+/* Returns true if every running node lists exactly the running nodes as alive. */
 bool gossip_sim_converged(struct gossip_sim *sim)
 {
     size_t running = 0;

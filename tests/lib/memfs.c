@@ -536,6 +536,8 @@ static size_t writable_bytes(struct memfs *memfs, const struct node *node, uint6
     return missing < length ? length - (size_t)missing : 0;
 }
 
+/* Writes to the current contents, which a crash can lose until they are synced. A write that fails
+ * because of an injected fault or a full disk may still store its first bytes. */
 static bool fs_write(struct fs *fs, struct fs_file *file, uint64_t offset, const void *bytes,
                      size_t length, struct err *err)
 {
@@ -564,6 +566,8 @@ void memfs_on_sync(struct memfs *memfs, void (*wait)(void *arg), void *arg)
     memfs->on_sync_arg = arg;
 }
 
+/* Makes a file's contents durable, unless the fault fail_sync_at selects this call. The test's
+ * on_sync callback runs outside the lock, so it can wait without blocking other operations. */
 static bool fs_sync(struct fs *fs, struct fs_file *file, struct err *err)
 {
     struct memfs *memfs = memfs_of(fs);
@@ -824,6 +828,7 @@ static bool fs_list(struct fs *fs, struct str path, struct buf *out, struct err 
     return ok;
 }
 
+/* Takes an exclusive lock without waiting. Closing the handle or a crash releases it. */
 static bool fs_lock(struct fs *fs, struct fs_file *file, struct err *err)
 {
     struct memfs *memfs = memfs_of(fs);
@@ -889,6 +894,7 @@ struct fs *memfs_fs(struct memfs *memfs)
     return &memfs->fs;
 }
 
+/* Replaces the faults, or clears them if `faults` is NULL. Their call numbers count from now. */
 void memfs_set_faults(struct memfs *memfs, const struct memfs_faults *faults)
 {
     mutex_lock(&memfs->lock);
@@ -966,6 +972,7 @@ void memfs_crash(struct memfs *memfs, struct rng *rng)
     mutex_unlock(&memfs->lock);
 }
 
+/* Makes all unsynced contents and names durable, as sync(2) would. */
 void memfs_write_back(struct memfs *memfs)
 {
     mutex_lock(&memfs->lock);
@@ -989,6 +996,8 @@ static void create_parents(struct memfs *memfs, struct str path)
     names_set(&memfs->durable, dir, node);
 }
 
+/* Creates or replaces a file and its missing parent directories for test setup. The result is
+ * durable at once, and no fault applies. */
 void memfs_put(struct memfs *memfs, struct str path, struct str bytes)
 {
     struct buf clean = { 0 };

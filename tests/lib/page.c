@@ -57,6 +57,7 @@ static void handle_tag(struct page *page, struct str tag)
         add_text(&page->body, STR(" "));
 }
 
+/* Appends three lines to out: the title, the visible text, and the link targets. */
 void page_visible_text(struct str html, struct buf *out)
 {
     struct page page = { 0 };

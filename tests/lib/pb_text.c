@@ -49,6 +49,8 @@ static const struct pb_schema_entry *find_by_number(const char *parent, uint64_t
     return NULL;
 }
 
+/* Returns true if the schema lists enum values for a type. Those are entries without a field
+ * type. */
 static bool is_enum(const char *type)
 {
     for (const struct pb_schema_entry *entry = pb_schema; entry->parent; entry++)
@@ -225,7 +227,8 @@ static struct pb_schema_entry consume_field_name(const char *message_type, struc
     return field;
 }
 
-/* Consumes one field of a message, and returns its encoding. */
+/* Consumes one field of a message, and returns its encoding. The forms are `NAME: VALUE`, `NAME {
+ * FIELDS }`, and `malformed: STRING` for raw bytes. `N times` repeats what follows it. */
 static struct str encode_field(const char *message_type, struct parser *parser)
 {
     if (consume(parser, "malformed:")) {
@@ -293,6 +296,8 @@ static void format_string(struct buf *out, struct str bytes)
     buf_byte(out, '"');
 }
 
+/* Formats the wire value of a numeric field. A known enum value appears as its name, and a valid
+ * symbol reference of remote write 2.0 as the string that it refers to. */
 static void format_number(struct buf *out, const char *type, uint64_t bits,
                           const struct symbols *symbols)
 {
@@ -309,6 +314,7 @@ static void format_number(struct buf *out, const char *type, uint64_t bits,
         buf_printf(out, "%lld", (long long)bits);
 }
 
+/* Formats a packed field of varints or 64-bit values as a list such as [1, 2]. */
 static void format_packed(struct buf *out, const char *type, struct str packed,
                           const struct symbols *symbols)
 {
@@ -430,6 +436,7 @@ static struct str format_message(const char *type, struct str message, size_t co
         buf_str(&out, field);
     }
 
+    /* Join the lines if the whole message fits on one. */
     for (size_t i = 0; out.n <= columns && i < out.n; i++)
         if (out.p[i] == '\n')
             out.p[i] = ' ';

@@ -5,6 +5,8 @@
 #include "lib/scenario.h"
 #include "rules/rule_file.h"
 
+/* Builds rule groups from the rule file in the body of the current step. --file=NAME sets the file
+ * name, and --restores enables restoring the `for` state. The caller releases the list. */
 struct rule_list *given_rules(void)
 {
     struct rule_file file;
@@ -31,6 +33,8 @@ struct rule_list *given_rules(void)
     return list;
 }
 
+/* Evaluates every group for the timestamp at_ms. The wall clock reads 7 ms later, so a test can
+ * tell the two times apart. Returns true if rule_group_evaluate() did for all groups. */
 bool given_rules_evaluate(const struct rule_list *list, const struct rule_env *env, int64_t at_ms)
 {
     const struct rule_tick tick = { .at = at_ms * RULE_NS_PER_MS,

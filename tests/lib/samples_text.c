@@ -17,7 +17,9 @@ static double modifier_value(struct str modifiers, const char *prefix)
     return number_or(cut_before(&modifiers, ":"), 0);
 }
 
-/* Returns a histogram with `count` observations in each of two buckets. Its sum is `count` too. */
+/* Returns a histogram with `count` observations in each of two buckets. Its sum is `count` too.
+ * modifiers is a list such as "hint=gauge:schema=1". "bound=N" selects custom buckets with the
+ * upper bounds 0.5 and N. */
 static struct int_histogram *two_bucket_histogram(double count, struct str modifiers)
 {
     enum { BUCKETS = 2 };
@@ -64,7 +66,9 @@ static double seconds_or(struct str text, double fallback)
 }
 
 /* Appends the samples of a word of the form FIRST[,SECOND][..LAST]=VALUES[:MODIFIERS]. VALUES is
- * FIRST[,SECOND..], alone or within histogram() or int-histogram(). */
+ * FIRST[,SECOND..], alone or within histogram() or int-histogram(). For example,
+ * "60s,70s..80s=5,7.." gives 5 at 60 s, 7 at 70 s and 9 at 80 s. Without a second time the step is
+ * 1 s, and without a second value all values are equal. */
 static void parse_samples(struct raw_samples *out, struct str word)
 {
     struct str times = cut_before(&word, "=");
@@ -104,6 +108,8 @@ static bool copy_only_chunk(void *arg, const struct encoded_chunk *chunk, struct
     return true;
 }
 
+/* Encodes samples such as "10s=1 20s=2" as one chunk. The texts "damaged" and "damaged histograms"
+ * give a corrupt chunk, which declares 9 samples and then ends. */
 struct encoded_chunk chunk_of_text(struct str text)
 {
     if (str_starts(text, STR("damaged"))) {
@@ -126,6 +132,8 @@ struct encoded_chunk chunk_of_text(struct str text)
     return chunk;
 }
 
+/* Formats a histogram as "histogram(N)" with its modifiers. Test histograms have two equal buckets,
+ * so N is half of the count. */
 static void format_histogram(struct buf *out, const struct float_histogram *histogram)
 {
     static const char *const hints[] = { [RESET_UNKNOWN] = ":hint=unknown",

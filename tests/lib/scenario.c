@@ -114,6 +114,7 @@ double scenario_f64(struct str text)
     return value;
 }
 
+/* Decodes bytes such as "length=01 message=0a". The names are only for the reader. */
 struct str scenario_named_hex(struct str text)
 {
     struct buf bytes = { 0 };
@@ -125,6 +126,7 @@ struct str scenario_named_hex(struct str text)
     return arena_str_take(&runner.arena, &bytes);
 }
 
+/* Parses labels such as "up,job=a". An item without "=" is the metric name. */
 struct labels scenario_labels(struct str text)
 {
     struct label *pairs = arena_alloc_array(&runner.arena, text.n, sizeof *pairs);
@@ -175,6 +177,7 @@ void scenario_print_err(const struct err *err)
     scenario_print("%s: %s", error_names[err->code], err->text);
 }
 
+/* Formats labels as in up{job="a"}. */
 const char *scenario_show(struct labels labels)
 {
     struct buf text = { 0 };
@@ -235,6 +238,7 @@ void scenario_print_metrics(struct metric_registry *registry, struct str part)
     metric_registry_walk(registry, print_metric, &part);
 }
 
+/* Defines or redefines a name, such as <id>, that stands for `value` in steps and their output. */
 void scenario_alias(struct str name, struct str value)
 {
     size_t i = 0;
@@ -313,6 +317,7 @@ static void write_row(struct buf *out, struct str row)
     buf_c(out, str_ends(row, STR(" ")) ? "$\n" : "\n");
 }
 
+/* Appends a line of a step's output to the transcript. A long line continues in indented rows. */
 static void write_output_line(struct buf *transcript, struct str line)
 {
     const char *prefix = line.n > 0 ? OUTPUT_PREFIX " " : OUTPUT_PREFIX;

@@ -81,6 +81,8 @@ static struct counts run_jobs(const struct work *work, uint64_t jobs)
     return total;
 }
 
+/* Parses the command line, calls simulate() for each seed, and returns the exit status. By default,
+ * the seeds 1 to `seeds` run in one process for each CPU. */
 int seeds_main(int argc, char **argv, const char *program, uint64_t seeds,
                bool (*simulate)(uint64_t seed, bool verbose))
 {

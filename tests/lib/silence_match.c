@@ -18,6 +18,8 @@ static void collect_active(void *arg, struct entry *entry)
     list->count++;
 }
 
+/* Returns the number of active silences that match the labels, and stores up to ids_max of their
+ * IDs in sorted order. */
 size_t silence_store_match(const struct silence_store *store, struct wire_time now,
                            struct labels labels, struct str *ids, size_t ids_max)
 {

@@ -44,7 +44,7 @@ static struct ulid find_or_define_ulid(struct str name, wall_ms created)
 
 struct ulid spy_ulid(struct str name)
 {
-    return find_or_define_ulid(name, 0);
+    return find_or_define_ulid(name, /*created=*/0);
 }
 
 /* Gives the next number as a name to a block that appears in a bucket call for the first time. */
@@ -217,6 +217,8 @@ static void format_block_meta(struct buf *out, const struct bucket_block *block)
         buf_printf(out, ", by %.*s", STR_ARG(block->thanos.source));
 }
 
+/* Prints a line for each block: its ID, its metadata or the state that makes it unusable, and its
+ * Thanos markers with their times. The option --made adds the creation time from the ULID. */
 void spy_blocks_print(const struct bucket_blocks *blocks)
 {
     static const char *const states[] = { " unread", "", " partial", " broken: " };
@@ -246,13 +248,16 @@ void spy_blocks_list(void)
     struct bucket *untraced = bucket_in_dir(site.fs, STR("bucket"));
     struct err err;
     site.bypass_depth++;
-    assert_true(bucket_blocks_sync(&blocks, untraced, NULL, NULL, &err));
+    assert_true(bucket_blocks_sync(&blocks, untraced, /*parallel=*/NULL, NULL, &err));
     site.bypass_depth--;
     spy_blocks_print(&blocks);
     bucket_blocks_deinit(&blocks);
     bucket_free(untraced);
 }
 
+/* Builds a block filter from the options of the current step. The defaults exclude no block; a
+ * deletion delay of -1 accepts all marked blocks. A bound that "moves" is relative to the current
+ * time. */
 struct block_filter spy_filter(void)
 {
     return (struct block_filter){ .mint = scenario_span("mint", INT64_MIN),

@@ -127,6 +127,7 @@ static bool disk_size(struct fs *fs, struct fs_file *file, uint64_t *size, struc
     return allow_call("size", STR_EMPTY, err) && spy.real_fs.size(fs, file, size, err);
 }
 
+/* Reports the modification time that the latest matching `touch` step has set, or else 0. */
 static bool disk_stat(struct fs *fs, struct str path, struct fs_stat *info, struct err *err)
 {
     if (!allow_call("stat", path, err) || !spy.real_fs.stat(fs, path, info, err))
@@ -271,6 +272,8 @@ static void stop_bucket(void)
     bucket_stop(site.bucket);
 }
 
+/* Creates an in-memory disk and a bucket in its directory "bucket". Both are wrapped, so that
+ * scenario steps can trace their calls or make them fail. */
 void spy_bucket_begin(void)
 {
     static const struct bucket_ops ops = { .get = spy_get,
@@ -309,6 +312,8 @@ void spy_bucket_end(void)
     memfs_free(site.disk);
 }
 
+/* Stands in for a thread pool. It prints the number of jobs and runs them in reverse, which exposes
+ * code that depends on their order. */
 void spy_parallel(void *arg, size_t count, void (*run)(void *job, size_t i), void *job)
 {
     const char *job_name = arg;
@@ -343,7 +348,8 @@ static void add_fault(void)
     };
 }
 
-/* Lists the files and empty directories below path. */
+/* Appends a comma-separated list of the files and empty directories below path. The first
+ * prefix_length bytes of each path are omitted. */
 static void format_tree(struct buf *out, struct str path, size_t prefix_length)
 {
     struct buf names = { 0 };
@@ -421,6 +427,7 @@ static void print_file(struct str path)
     buf_deinit(&contents);
 }
 
+/* Runs the disk command of the current step. Its own disk calls are neither traced nor failed. */
 void spy_bucket_step(void)
 {
     const struct str command = scenario_word(0);

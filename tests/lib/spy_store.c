@@ -220,6 +220,8 @@ static enum append_status spy_histogram(struct appender *appender, series_ref *r
     return finish_append(appender, &append, status);
 }
 
+/* Passes an exemplar to the wrapped store, unless the scenario rejects it, and prints the
+ * result. */
 static enum append_status spy_exemplar(struct appender *appender, series_ref ref,
                                        const struct exemplar *exemplar)
 {
@@ -262,6 +264,7 @@ static void spy_rollback(struct appender *appender)
     mem_free(appender);
 }
 
+/* Commits and frees the appender. After `store --fails=commit`, it rolls back and fails instead. */
 static bool spy_commit(struct appender *appender, struct err *err)
 {
     if (!allow_operation("commit", err)) {
@@ -275,6 +278,8 @@ static bool spy_commit(struct appender *appender, struct err *err)
     return true;
 }
 
+/* Opens an appender that prints its calls and forwards them to the wrapped in-memory store. Fails
+ * after `store --fails=appender`. */
 static bool spy_appender(struct storage *storage, const struct append_options *options,
                          struct appender **out, struct err *err)
 {
@@ -339,6 +344,8 @@ static bool spy_chunks(struct series *series, int64_t mint, int64_t maxt, chunk_
     return ok;
 }
 
+/* Returns the next series of the wrapped set, wrapped so that `store --fails=read` applies to
+ * it. */
 static bool spy_next(struct series_set *base, struct series **out, struct err *err)
 {
     static const struct series_ops ops = { .read = spy_read, .chunks = spy_chunks };
@@ -377,7 +384,7 @@ static bool spy_select(struct querier *querier, const struct matchers *matchers,
     struct spy_set *set = ARENA_NEW(querier->arena, struct spy_set);
     *set = (struct spy_set){ .base.ops = &ops, .arena = querier->arena };
     *out = &set->base;
-    trace_read(querier, "select", matchers, 1, hints ? hints->limit : 0);
+    trace_read(querier, "select", matchers, /*n=*/1, hints ? hints->limit : 0);
     return allow_operation("select", err) &&
            querier_select(inner_querier(querier), matchers, hints, &set->inner, err);
 }
@@ -394,7 +401,7 @@ static bool spy_values(struct querier *querier, struct str name, const struct ma
 static bool spy_names(struct querier *querier, const struct matchers *matchers, size_t limit,
                       struct strs *out, struct err *err)
 {
-    trace_read(querier, "names", matchers, 1, limit);
+    trace_read(querier, "names", matchers, /*n=*/1, limit);
     return allow_operation("labels", err) &&
            querier_label_names(inner_querier(querier), matchers, limit, out, err);
 }
@@ -402,7 +409,7 @@ static bool spy_names(struct querier *querier, const struct matchers *matchers, 
 static bool spy_exemplars(struct querier *querier, const struct matchers *sets, size_t count,
                           struct exemplar_series **out, size_t *n, struct err *err)
 {
-    trace_read(querier, "exemplars", sets, count, 0);
+    trace_read(querier, "exemplars", sets, count, /*limit=*/0);
     return allow_operation("exemplars", err) &&
            querier_exemplars(inner_querier(querier), sets, count, out, n, err);
 }
@@ -425,6 +432,7 @@ static void spy_close(struct querier *querier)
     mem_free(querier);
 }
 
+/* Opens a querier on the wrapped in-memory store, whose calls a scenario can trace or fail. */
 static bool spy_querier(struct storage *storage, struct arena *arena, int64_t mint, int64_t maxt,
                         struct querier **out, struct err *err)
 {
@@ -479,7 +487,7 @@ static bool spy_snapshot(struct storage *storage, wall_ms now, bool skip_head, s
     return allow_operation("admin", err);
 }
 
-/* Returns fixed statistics in which all numbers differ. */
+/* Prints the requested limit, and returns arbitrary fixed statistics for the TSDB status API. */
 static void spy_status(struct storage *storage, size_t limit, struct arena *arena,
                        struct storage_status *out)
 {
@@ -625,7 +633,7 @@ void spy_store_series(void)
     const struct str labels = scenario_word(1);
     struct appender *appender;
     struct err err = { 0 };
-    assert_true(storage_appender(spy.inner, NULL, &appender, &err));
+    assert_true(storage_appender(spy.inner, /*options=*/NULL, &appender, &err));
 
     if (!scenario_has("count"))
         append_series(appender, scenario_labels(labels));

@@ -31,7 +31,7 @@ static struct str encode_body(struct str text)
     if (scenario_has("snappy"))
         snappy_encode(plain, &packed);
     else if (scenario_has("gzip"))
-        gzip_encode(plain, 1, &packed);
+        gzip_encode(plain, /*level=*/1, &packed);
     else
         return plain;
     return arena_str_take(scenario_arena(), &packed);
@@ -270,9 +270,9 @@ static struct str read_body(struct http_response *response)
     struct buf decoded = { 0 };
     struct err err = { 0 };
     if (str_eq(encoding, STR("gzip")))
-        assert_true(gzip_decode(body, SIZE_MAX, &decoded, &err));
+        assert_true(gzip_decode(body, /*limit_bytes=*/SIZE_MAX, &decoded, &err));
     else
-        assert_true(snappy_decode(body, SIZE_MAX, &decoded, &err));
+        assert_true(snappy_decode(body, /*limit_bytes=*/SIZE_MAX, &decoded, &err));
     return arena_str_take(scenario_arena(), &decoded);
 }
 
@@ -296,6 +296,9 @@ static void print_headers(const struct http_response *response)
     }
 }
 
+/* Checks that the handler has completed the request once, and prints the response for comparison
+ * with the scenario. For `GET /path | NAME...`, a successful JSON response is reduced to the named
+ * members. Otherwise the status, headers and body are printed, and --headers omits the body. */
 void visit_end(struct visit *visit)
 {
     assert_int_equal(visit->finished, 1);

@@ -24,6 +24,9 @@ class SlowClient(contextlib.ExitStack):
         self.connections = []
 
     def send(self, port, data):
+        """Sends `data` on a new connection with a small receive buffer, and leaves it open. Errors
+        are ignored, because the server may reject the client.
+        """
         if self.ending.is_set():
             return
         connection = self.enter_context(socket.socket())
@@ -37,6 +40,7 @@ class SlowClient(contextlib.ExitStack):
             self.connections.append(connection)
 
     def read(self, seconds):
+        """Reads at most 16 KiB from each connection twice a second, for `seconds`."""
         for _ in range(2 * seconds):
             self.ending.wait(0.5)
             for connection in self.connections:
@@ -55,6 +59,10 @@ def grpc_calls():
 
 @actor(every=20, mode="overload")
 def flood_without_credentials(deployment, rng):
+    """Holds 60 connections to each replica for 8 s, on one port after the other. They carry an
+    unfinished HTTP header, half of a 4 MiB gossip message, or gRPC calls that cannot be answered.
+    Other actors check that memory stays within its limit and that pages arrive in time.
+    """
     encrypted_stream = 10  # The message type in memberlist, which the length follows.
     floods = [
         ("port", b"POST /api/v2/alerts HTTP/1.1\r\nCookie: " + b"x" * 100_000),
@@ -70,6 +78,10 @@ def flood_without_credentials(deployment, rng):
 
 @actor(every=45, mode="overload")
 def list_changing_alerts_slowly(deployment, rng):
+    """Replaces the 8 KB annotations of 1,000 alerts 35 times, and starts a slow download of the
+    alert list after each change. The unfinished responses each list another version of the alerts.
+    check_memory_limit() fails the run if they use too much memory.
+    """
     with SlowClient(deployment, "127.0.0.3") as client:
         for _ in range(35):
             if deployment.ending.is_set():
@@ -88,6 +100,9 @@ def list_changing_alerts_slowly(deployment, rng):
 
 @actor(every=15, mode="overload")
 def store_costly_silences(deployment, rng):
+    """Creates up to 200 silences with 100 regular expressions each, until a request fails. They
+    name the alert Incident, whose pages must not be delayed by the cost of matching.
+    """
     body = silence({"team": "batch", "alertname": "Incident"}, ends=time.time() + 30)
     body["matchers"] += [
         {"name": "namespace", "value": f".*{n}x", "isRegex": True, "isEqual": False}
@@ -100,7 +115,10 @@ def store_costly_silences(deployment, rng):
 
 @actor(every=60, mode="overload")
 def fill_silence_store(deployment, rng):
-    """Acknowledges with ever shorter comments until none fits. Other teams must still have room."""
+    """Fills the silence store as the user `tenant`, with acknowledgements whose comments get
+    shorter to use the remaining space. The user `oncall`, who is in another team, must still be
+    able to create a silence within three attempts.
+    """
     replica = deployment.replicas[0]
     alerts = replica.json("tenant", "GET", "/api/v2/alerts?filter=team%3Dbatch")
     if not alerts:
@@ -118,6 +136,7 @@ def fill_silence_store(deployment, rng):
 
 @actor(every=10, mode="overload")
 def abandon_long_searches(deployment, rng):
+    """Starts four searches for a long text on each replica, and disconnects after a second."""
     path = f"/api/v2/tocsin/{rng.choice(['groups', 'silences'])}?search={'x' * 1000}y"
     with SlowClient(deployment, "127.0.0.3") as client:
         for replica in deployment.replicas * 4:

@@ -23,6 +23,7 @@ def actor(every, mode=None, needs_metrics=False):
 
 
 def repeat(deployment, function, every):
+    """Calls an actor about every `every` seconds until the end. An exception fails the run."""
     rng = deployment.random(function.__name__)
     while not deployment.ending.wait(rng.uniform(0.5, 1.5) * every):
         try:

@@ -37,7 +37,10 @@ class Audit:
         self.counted_until = time.time()
 
     def record_request(self, request, is_confirmed):
-        """Notes a request that has arrived. It is confirmed if it gets the correct response."""
+        """Records the firing alerts of a webhook request, and queues its last alert for an audit.
+        `is_confirmed` means that the receiver responds without an injected fault.
+        """
+        # This member identifies the webhook format, which incident.io also uses.
         if b'"truncatedAlerts"' not in request.body or request.path.startswith("/incidentio"):
             return
         message = json.loads(request.body)
@@ -53,7 +56,11 @@ class Audit:
         self.questions.append((time.time(), f"filter=namespace={name}", None))
 
     def check(self, replica, incident, labels, fingerprint):
-        """Checks the record of one incident, as `alert why` or `--missed` gives it."""
+        """Compares a replica's record of an incident with what the receivers got. It must not say
+        "missed" or "muted" if a page arrived during the incident, and each webhook notification
+        that it lists must have arrived at about that time. Without a fingerprint, only the overall
+        outcome is checked.
+        """
         self.judge.count("audited records", incident["outcome"])
         began = seconds(incident["beganAt"])
         ended = seconds(incident["endedAt"]) if "endedAt" in incident else began
@@ -64,6 +71,7 @@ class Audit:
         if incident["outcome"] in ("missed", "muted") and began <= first_page <= ended:
             self.judge.fail("report", "a page is denied", details)
 
+        # Check the deliveries to each receiver that has a webhook.
         webhooks = collections.defaultdict(list)
         for delivery in incident["deliveries"] if fingerprint else []:
             receiver, _, integration = delivery["receiver"].partition("/")
@@ -81,6 +89,9 @@ class Audit:
 
 @actor(every=1, mode="default")
 def audit_explanations(deployment, rng):
+    """Picks up to three alerts that were notified at least SETTLED_AFTER_S ago, and compares a
+    random replica's explanation of each with what the receivers got.
+    """
     audit, due = deployment.audit, []
     while audit.questions and time.time() - audit.questions[0][0] > SETTLED_AFTER_S:
         due.append(audit.questions.popleft())
@@ -93,6 +104,7 @@ def audit_explanations(deployment, rng):
 
 @actor(every=10, mode="default")
 def audit_missed_incidents(deployment, rng):
+    """Checks that no incident that a replica has recently listed as missed was in fact paged."""
     query = f"kind=missed&limit=5000&from={timestamp(time.time() - 1.5 * SETTLED_AFTER_S)}"
     for replica in deployment.replicas:
         answer = replica.json("reader", "GET", "/api/v2/tocsin/events?" + query)

@@ -95,6 +95,7 @@ class Deployment:
         return random.Random(f"{self.seed} {name}")
 
     def choose_restartable(self, rng):
+        """Returns a random replica, or None. The first is excluded, so that its leaks add up."""
         return rng.choice(self.replicas[1:] or [None])
 
     def write(self, name, content):
@@ -115,6 +116,7 @@ class Deployment:
             self.write(f"{replica.name}.yml", {**config, "rule_files": [rules]})
 
     def write_credentials(self):
+        """Writes the access file, with a bearer token for each of USERS, and the gossip key."""
         tokens = []
         for name, rights in USERS.items():
             digest = hashlib.sha256(self.judge.secret(name).encode()).hexdigest()

@@ -55,16 +55,19 @@ def delay(request, response, rng):
 
 @fault
 def stall(request, response, rng):
+    """Stops responding before the headers (status 0) or after half of the body."""
     return replace(response, status=rng.choice([0, 200]), ending="stall")
 
 
 @fault
 def reset(request, response, rng):
+    """Resets the exchange before the headers (status 0) or after half of the body."""
     return replace(response, status=rng.choice([0, 200]), ending="reset")
 
 
 @fault
 def redirect(request, response, rng):
+    """Redirects to the same path, another path, a closed port, or an invalid or empty URL."""
     location = rng.choice([request.path, "/moved", "http://127.0.0.1:1/", "http://[", ""])
     return Response(rng.choice([301, 302, 303, 307, 308]), headers={"location": location})
 
@@ -82,6 +85,7 @@ def error_page(request, response, rng):
 
 @fault
 def quote_credentials(request, response, rng):
+    """Echoes the path and the Authorization header in an error. tocsin must not reveal them."""
     text = f"Cannot {request.method} {request.path} as {request.headers.get('authorization')}"
     return Response(rng.choice([400, 500]), text.encode())
 
@@ -93,6 +97,7 @@ def large_body(request, response, rng):
 
 @fault
 def malformed_body(request, response, rng):
+    """Truncates the body, and may append random bytes or deeply nested JSON arrays."""
     start = response.body[: rng.randint(0, len(response.body))]
     rest = rng.choice([b"", rng.randbytes(200), b"[" * random_size(rng)])
     return replace(response, body=start + rest)
@@ -100,6 +105,7 @@ def malformed_body(request, response, rng):
 
 @fault
 def compressed_body(request, response, rng):
+    """Pads the body and compresses it with gzip. Half of the time, the stream is truncated."""
     body = gzip.compress(response.body + b"\n" * random_size(rng), 1)
     headers = {**response.headers, "content-encoding": "gzip"}
     return Response(response.status, rng.choice([body, body[:-12]]), headers)
@@ -107,6 +113,7 @@ def compressed_body(request, response, rng):
 
 @fault
 def malformed_headers(request, response, rng):
+    """Declares a wrong length, a chunked encoding that is not used, or a very long content type."""
     headers = [
         {"content-length": rng.choice(["-1", "1", "9" * 20])},
         {"transfer-encoding": "chunked"},

@@ -65,6 +65,7 @@ class Incidents:
         return [incident for incident in self.snapshot() if incident.name in names]
 
     def record_page(self, request):
+        """Notes the first page and any resolution of each open incident that a request names."""
         for incident in self.mentioned_in(request):
             if incident.paged_after_s is None:
                 incident.paged_after_s = incident.age_s()
@@ -100,6 +101,9 @@ def advance_incidents(deployment, rng):
 
 @actor(every=1)
 def post_other_alerts(deployment, rng):
+    """Posts short-lived alerts for an unreliable receiver. Their descriptions need escaping and can
+    be long. The namespace changes every 10 s, which creates new groups. No page is required.
+    """
     labels = {
         "team": "apps",
         "namespace": f"apps-{int(time.time() / 10)}",
@@ -117,4 +121,5 @@ def post_other_alerts(deployment, rng):
 
 @actor(every=8)
 def ping_heartbeat(deployment, rng):
+    """Pings every 4 to 12 s, so that the heartbeat's timeout of 10 s sometimes passes."""
     rng.choice(deployment.replicas).call("sender", "POST", "/api/v2/tocsin/heartbeats/cron")

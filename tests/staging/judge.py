@@ -84,6 +84,7 @@ class Judge:
         return secret
 
     def check_secrets(self, place, data):
+        """Fails if `data` contains a credential, plain or in Base64. `place` names its origin."""
         if not any(form[:4] in data for form in encodings(SECRET_PREFIX.encode())):
             return
         for name, forms in self.secrets.copy().items():
@@ -93,6 +94,9 @@ class Judge:
                 self.fail("secret", f"{name} in {place}", context)
 
     def check_response(self, request, status, body):
+        """Counts an API response, and fails on a leaked secret, status 500, or a metric that shows
+        a failed child process. `request` is "METHOD /path", in which all UUIDs count as one.
+        """
         request = re.sub(r"[0-9a-f-]{36}", "ID", request)
         with self.lock:
             self.statuses[request][status] += 1
@@ -120,6 +124,7 @@ class Judge:
                     self.fail(kind, " ".join(match[0].split()), details)
 
     def check_page(self, incident):
+        """Fails if an incident was never paged, or, in overload and pod mode, was paged late."""
         if incident.paged_after_s is None:
             self.fail("missed page", f"from {incident.source} to {incident.route}", incident)
             return
@@ -129,6 +134,9 @@ class Judge:
             self.fail("late page", f"from {incident.source}", incident)
 
     def check_growth(self, seconds):
+        """Detects leaks of memory and descriptors in the first replica. It compares the last
+        quarter of the run with the second, because the first includes the warm-up.
+        """
         size = len(self.usage) // 4
         if size == 0 or self.mode in LIMITED_MODES:
             return

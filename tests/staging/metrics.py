@@ -60,11 +60,19 @@ def read_nothing(request):
 
 
 def expose_histograms(request):
-    """Returns a MetricFamily of native histograms, each with 100 buckets of equal counts."""
+    """Returns a MetricFamily of three native histograms, each with 100 buckets of equal counts. The
+    field numbers are those of Prometheus's metrics.proto.
+    """
     count = int(time.time()) % 1000 + 1
+
+    # Histogram: 1 is sample_count, 2 is sample_sum (tag 0x11), 5 is schema (3, encoded as 6), 12 is
+    # positive_span (whose field 2 is the length), and 13 is positive_delta.
     deltas = field(13, 2 * count) + field(13, 0) * 99  # Signed fields use the ZigZag encoding.
     total = b"\x11" + struct.pack("<d", count)
     histogram = field(1, 100 * count) + total + field(5, 6) + field(12, field(2, 100)) + deltas
+
+    # MetricFamily: 1 is name, 3 is type (4 means HISTOGRAM), and 4 is metric. Metric: 1 is a label
+    # with its name and value, and 7 is histogram.
     family = field(1, "latency_seconds") + field(3, 4)
     for handler in "abc":
         family += field(4, field(1, field(1, "handler") + field(2, handler)) + field(7, histogram))
@@ -132,6 +140,7 @@ class Metrics:
                 self.deployment.judge.fail("no recovery", name, error)
 
     def record_alerts(self, request):
+        """Notes when each server first sends an incident's alert. The path names the server."""
         server = request.path.split("/")[1]
         for incident in self.deployment.incidents.mentioned_in(request):
             incident.fired_after_s.setdefault(server, incident.age_s())
@@ -161,8 +170,9 @@ class Metrics:
         config["scrape_configs"].append(job)
 
     def rule_groups(self):
-        """Returns the compared rule, after one whose range exceeds the local retention, and groups
-        that wait for remote read.
+        """Returns the rule groups that tocsin and Prometheus both evaluate. compare_rule_delay()
+        times the alert Compared. The other rules could delay it: the one before it reads beyond the
+        local retention, and the other groups wait for remote read.
         """
         compared = [
             {"record": "up:avg1d", "expr": "avg_over_time(up[1d])"},
@@ -195,7 +205,9 @@ def expire_bucket_blocks(deployment, rng):
 
 @actor(every=2, mode="overload")
 def compare_rule_delay(deployment, rng):
-    """Compares the replica that is never restarted with the faster server of the pair."""
+    """Begins an incident, and waits up to 60 s for the first replica and both Prometheus servers to
+    fire its alert. The replica may be at most RULE_TOLERANCE_S later than the faster Prometheus.
+    """
     servers = [deployment.replicas[0].name, "prometheus-0", "prometheus-1"]
     with deployment.incidents.lasting("both", "healthy-webhook") as incident:
         while not incident.fired_after_s.keys() >= set(servers) and incident.age_s() < 60:
@@ -222,6 +234,7 @@ def refresh_panel(deployment, rng):
 
 @actor(every=20, mode="overload")
 def load_large_dashboard_slowly(deployment, rng):
+    """Sends each replica 12 range queries of 4,000 steps, and reads the responses slowly."""
     with SlowClient(deployment, "127.0.0.4") as client:
         for replica in deployment.replicas * 12:
             client.send(replica.port, replica.request_head("reader", "GET", panel_path(rng, 0.05)))

@@ -33,6 +33,7 @@ def reload(deployment, rng):
 
 @operation(weight=1)
 def reload_invalid_file(deployment, rng):
+    """Makes every replica reload a file with invalid YAML, and then a valid configuration."""
     deployment.write(rng.choice(["alertmanager.yml", "rules.yml"]), "unfinished: [")
     for replica in deployment.replicas:
         replica.process.signal(signal.SIGHUP)
@@ -82,6 +83,7 @@ def kill(deployment, rng):
 
 @operation(weight=1)
 def replace(deployment, rng):
+    """Restarts a replica with an empty data directory."""
     if replica := deployment.choose_restartable(rng):
         replica.stop()
         for directory in Path(replica.data).iterdir():

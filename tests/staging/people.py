@@ -44,6 +44,9 @@ def search(deployment, rng):
 
 @actor(every=1)
 def abandon_request(deployment, rng):
+    """Sends a complete GET, a part of its head, or a POST with an incomplete body. Disconnects
+    within 20 ms without reading the response.
+    """
     replica = rng.choice(deployment.replicas)
     read = replica.request_head("reader", "GET", choose_page(deployment, rng))
     write = replica.request_head("oncall", "POST", "/api/v2/silences", length=100) + b'{"id":'
@@ -65,9 +68,11 @@ def acknowledge(deployment, rng):
 
 @actor(every=5)
 def acknowledge_before_missed_scrapes(deployment, rng):
-    """One server of the pair loses and regains its alerts, so they may flap. An acknowledgement must
-    hold unless a resolution was sent, and that of a client's alert in any case. An incident that
-    nobody acknowledges must escalate, although the server repeats its resolution.
+    """Checks escalation while one server of the Prometheus pair misses scrapes and so resolves its
+    alerts. Three incidents go to `oncall`, which escalates after MANAGER_AFTER_S. `steady` comes
+    from an API client and is acknowledged, so it must not escalate. `flapping` comes from the pair
+    and is acknowledged, so it may escalate only after a resolved notification. `ignored` comes from
+    the pair and is not acknowledged, so it must escalate.
     """
     replica = deployment.replicas[0]
     judge = deployment.judge
@@ -79,6 +84,7 @@ def acknowledge_before_missed_scrapes(deployment, rng):
         lasting("client", "oncall") as steady,
         lasting("pair", "oncall") as ignored,
     ):
+        # Let the alerts fire, and acknowledge two. Skip the check if other faults delay that.
         wait(12)
         query = urlencode({"filter": f'namespace=~"{flapping.name}|{steady.name}"'})
         alerts = replica.json("admin", "GET", f"/api/v2/alerts?{query}") or []
@@ -89,6 +95,7 @@ def acknowledge_before_missed_scrapes(deployment, rng):
         if not confirmed or flapping.age_s() > MANAGER_AFTER_S - 5:
             return
 
+        # Fail the scrapes, and then allow time to escalate. wait() is true if the run is ending.
         deployment.targets.failing_scrapers.add(server)
         wait(16)
         deployment.targets.failing_scrapers.remove(server)

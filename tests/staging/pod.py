@@ -21,6 +21,7 @@ STORM_ALERTS = 8000
 
 
 def remove_cgroup(path):
+    """Kills the processes of a cgroup and removes it. Raises OSError until they have exited."""
     for pid in (path / "cgroup.procs").read_text().split():
         with contextlib.suppress(ProcessLookupError):
             os.kill(int(pid), signal.SIGKILL)

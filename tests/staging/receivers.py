@@ -46,6 +46,9 @@ class Receivers:
         self.manager = HttpService(deployment, "manager", self.record_escalation)
 
     def accept(self, request):
+        """Returns the success response of the API that the path names. Webhooks, emails and events
+        need no credentials in their bodies, so those are checked for leaked secrets.
+        """
         if request.path.startswith(("/webhook", "/email", "/events")):
             self.judge.check_secrets("a request to a receiver", request.body)
         if request.path.startswith("/sns"):
@@ -83,6 +86,10 @@ class Receivers:
         return rng.choice(ways)
 
     def integration(self, health, kind, rng):
+        """Returns the configuration of one integration, such as "slack", that sends to a local
+        service. `health` is "healthy" or "unreliable". The HTTP protocol and URL length are
+        random.
+        """
         secret = self.judge.secret(kind)
         if kind == "email":
             return {

@@ -25,6 +25,7 @@ def process_tree(pid):
 
 
 def is_running(pid):
+    """Returns whether a process exists. A zombie counts only while it has other threads."""
     try:
         status = Path(f"/proc/{pid}/status").read_text()
     except OSError:
@@ -68,6 +69,7 @@ class Replica:
         self.check_after_exit(pids)
 
     def kill(self):
+        """Kills the server. If it has already exited, stop() reports that as a failure."""
         pids = process_tree(self.process.pid)
         if not self.process.alive():
             self.stop()
@@ -75,6 +77,7 @@ class Replica:
         self.check_after_exit(pids)
 
     def check_after_exit(self, pids):
+        """Waits for the processes to end, and checks that no data file contains a secret."""
         wait_for("the child processes end", lambda: not any(map(is_running, pids)), PATIENCE_S)
         for path in Path(self.data).rglob("*"):
             if path.is_file():

@@ -42,6 +42,9 @@ def parse_options():
 
 
 def run(deployment, seconds):
+    """Runs the actors and operations for `seconds`. Then checks that the open incidents are paged,
+    that the metrics features recover from the outages, and that the replicas stop cleanly.
+    """
     deployment.start()
     threads = actors.start(deployment)
     try:

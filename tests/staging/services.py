@@ -60,6 +60,9 @@ class Service:
             self.disconnect_while("refusing")
 
     def fill_accept_queue(self, listener):
+        """Makes new connections hang while the state is "overloaded". With a backlog of 0, one
+        connection that is never accepted fills the queue.
+        """
         listener.listen(0)
         with socket.socket() as filler:
             filler.setblocking(False)
@@ -68,6 +71,7 @@ class Service:
         listener.listen(128)
 
     def disconnect_while(self, state):
+        """Shuts down all connections, and blocks until the service leaves `state`."""
         for connection in self.connections.copy():
             with contextlib.suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
@@ -126,6 +130,9 @@ class HttpService(Service):
                 self.serve_http1(secured)
 
     def serve_http1(self, connection):
+        """Serves requests until the client leaves or a response is cut short. A stall waits for the
+        client to disconnect. A linger time of 0 makes closing the socket send a TCP reset.
+        """
         with connection.makefile("rb") as reader:
             while request := read_request(reader):
                 self.judge.count("requests", "HTTP/1.1")
@@ -198,6 +205,9 @@ class SmtpService(Service):
     }
 
     def reply(self, connection, text):
+        """Sends an SMTP reply. A failing or flaky service may send an error, a very long reply or
+        random bytes instead, and a hanging one sends nothing.
+        """
         if self.state == "failing" or (self.state == "flaky" and self.rng.random() < 0.1):
             long_reply = b"250-More\r\n" * (random_size(self.rng) // 10) + b"250 OK"
             text = self.rng.choice([b"421 Busy", b"550 No", long_reply, self.rng.randbytes(5000)])

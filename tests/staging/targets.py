@@ -34,6 +34,7 @@ class Targets:
         deployment.unreliable += self.pods
 
     def expose_incidents(self, request):
+        """Exposes one series for each open incident. The path is the scraping server's name."""
         if request.path.lstrip("/") in self.failing_scrapers:
             return Response(503)
         return exposition(
@@ -42,6 +43,7 @@ class Targets:
         )
 
     def expose_pod(self, request):
+        """Exposes 100 series, of which two are replaced every 5 s."""
         now = int(time.time())
         return exposition(
             f'requests_total{{path="/{path}",code="{code}"}} {now % 1000}'

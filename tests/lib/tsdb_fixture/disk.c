@@ -252,6 +252,7 @@ void disk_set_dead(bool dead)
     disk.dead = dead;
 }
 
+/* Copies a file, or a directory with its contents, to another disk. A missing path is ignored. */
 static void copy_tree(struct memfs *from, struct memfs *to, struct str path)
 {
     struct buf bytes = { 0 };

@@ -32,6 +32,7 @@ int64_t parse_int(struct str text)
     return n;
 }
 
+/* Converts the name that a scenario gives to an open appender, querier or tailer into its index. */
 size_t store_handle(struct str text)
 {
     static const struct str names[STORE_HANDLES] = { STR_INIT("first"), STR_INIT("second"),
@@ -271,7 +272,8 @@ static void restart(void)
                        fixture.opening.first, fixture.opening.last);
 }
 
-/* open [OPTIONS]: opens the TSDB with the default options and those of the step. */
+/* open [OPTIONS]: opens the TSDB in the directory "data". Unless the step's options say otherwise,
+ * blocks span 1 s, the WAL is uncompressed, and there is no lock file. */
 static void open_store(void)
 {
     store.options = (struct tsdb_options){ .fs = store.options.fs,
@@ -345,7 +347,9 @@ static bool clean_tombstones(struct err *err)
     return storage_clean_tombstones(tsdb_storage(store.db), now(), err);
 }
 
-/* snapshot [--skip-head]: the snapshot's name gets the alias <snapshot>. */
+/* snapshot [--skip-head]: takes a snapshot at a fixed time, as the admin API does. Checks that its
+ * name is that time in UTC followed by 16 characters, and that a failure returns no name. Later
+ * steps refer to the name as <snapshot>. */
 static bool snapshot(struct err *err)
 {
     const wall_ms time = INT64_C(1700000000999);
@@ -415,8 +419,9 @@ static void write_failures(void *arg, const struct metric_sample *metric)
                    metric->value);
 }
 
-/* Runs the operation on a copy of the disk. Returns the failure that it reported, and sets *data to
- * the data found after a restart. */
+/* Runs the step's operation on a copy of the disk `origin`. `calls` records its disk calls and
+ * selects the one that fails. Returns the resulting errors, warnings and failure metrics as text.
+ * Sets *data to the samples that remain after the TSDB is killed and reopened. */
 static struct str run_operation_on_copy(struct memfs *origin, struct disk_calls *calls,
                                         struct str *data)
 {
@@ -554,7 +559,9 @@ static void describe_times(struct buf *out, const char *title, const struct wal_
         DESCRIBE(out, title, times->v[i].segment, times->v[i].bounds.mint, times->v[i].bounds.maxt);
 }
 
-/* Opens a copy of the disk, and describes the samples and the internal state of the head. */
+/* Opens the TSDB on a copy of the disk, and returns its samples and the internal state of its head
+ * as text, for comparing a start from a snapshot with WAL replay. Checks that a snapshot was loaded
+ * exactly if snapshot_on_shutdown is set. */
 static struct str describe_start(struct memfs *origin)
 {
     struct buf out = { 0 };
@@ -586,7 +593,7 @@ static struct str describe_start(struct memfs *origin)
 
 /* close-and-check-snapshot-equals-replay: closes the TSDB, and checks that the snapshot written at
  * shutdown loads and gives the same state as WAL replay. */
-static void same_as_replay(void)
+static void check_snapshot_equals_replay(void)
 {
     struct buf warnings = { 0 };
     close_db(NULL);
@@ -798,7 +805,7 @@ static const struct scenario_command store_commands[] = {
     { "clean-tombstones", run_operation_step },
     { "snapshot", run_operation_step },
     { "flush-buffered-writes", run_operation_step },
-    { "close-and-check-snapshot-equals-replay", same_as_replay },
+    { "close-and-check-snapshot-equals-replay", check_snapshot_equals_replay },
     { "fail-each-disk-call-of", fail_each_disk_call },
     { "show-head", print_head },
     { "show-blocks", print_blocks },
@@ -945,6 +952,7 @@ static void run_and_check_step(void)
     check_unlocked(&store.db->head.committing);
 }
 
+/* Gives each test an empty in-memory disk and captures its log. The TSDB is not open yet. */
 static void begin(void)
 {
     fixture = (struct fixture){ .log = tmpfile() };

@@ -57,7 +57,8 @@ static void write_tombstone(struct buf *out, uint64_t ref, struct interval delet
                format_time(deleted.maxt));
 }
 
-/* An m-map marker refers to a chunk in chunks_head. */
+/* Formats an m-map marker, which links the series `ref` to a chunk in chunks_head. The upper half
+ * of chunk_ref is the file number, and the lower half the offset. */
 static void write_marker(struct buf *out, uint64_t ref, uint64_t chunk_ref)
 {
     const uint32_t file = (uint32_t)(chunk_ref >> 32);
@@ -113,7 +114,8 @@ static const char *compression_name(unsigned compression)
     return compression == WAL_ZSTD ? "zstd" : "plain";
 }
 
-/* Prints the records for the `show-records` command below. */
+/* Prints a line for each WAL record, until the end or the first error. The step's option
+ * --skip-records=N omits the first N, and --compression shows how each is compressed. */
 static void print_records(struct wal_reader *reader)
 {
     struct record record = { 0 };
@@ -257,7 +259,7 @@ static void make_segment(void)
     struct wal wal;
     struct err err = { 0 };
     assert_true(fs_mkdir_all(memfs_fs(store.disk), scenario_word(1), &err));
-    assert_true(wal_open(&wal, memfs_fs(store.disk), scenario_word(1), NULL, &err));
+    assert_true(wal_open(&wal, memfs_fs(store.disk), scenario_word(1), /*options=*/NULL, &err));
 
     for (struct str rest = scenario_more(); rest.n;) {
         struct buf record = { 0 };
@@ -345,6 +347,8 @@ static struct tail_position parse_position(struct str text)
     return position;
 }
 
+/* Formats a tailer's position as "segment N offset N", or as "segment N summary window N batch N"
+ * if it is in a segment summary (see IN_SUMMARY). */
 static void write_position(struct buf *out, struct tail_position position)
 {
     buf_printf(out, "segment %u ", position.segment);
@@ -425,7 +429,7 @@ static void write_batch(struct buf *out, const struct tail_batch *batch)
 
 /* read-tailer HANDLE [--batches=N]: reads batches from a tailer, and prints them and where it
  * has stopped. */
-static void follow(void)
+static void read_tailer(void)
 {
     struct tail *tail = tails[store_handle(scenario_word(1))];
     struct err err = { 0 };
@@ -446,6 +450,7 @@ static void follow(void)
     } else if (has_batch) {
         buf_printf(&out, "%llu bytes behind", (unsigned long long)tail_behind_bytes(tail));
     } else {
+        /* A tailer that has no more batches must be exactly at the end of the WAL. */
         assert_int_equal(err.code, ERR_NONE);
         assert_int_equal(tail_behind_bytes(tail), 0);
         assert_int_equal(tail_position_cmp(batch.next, tsdb_tail_end(store.db)), 0);
@@ -478,7 +483,7 @@ const struct scenario_command store_log_commands[] = {
     { "write-segment", make_segment },
     { "write-head-chunk-file", make_chunks },
     { "open-tailer", open_tail },
-    { "read-tailer", follow },
+    { "read-tailer", read_tailer },
     { "set-tailer-positions", set_tail_positions },
     { "start-wal-segment", next_segment },
     { 0 },

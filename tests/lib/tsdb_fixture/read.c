@@ -245,7 +245,7 @@ static void count_series(void)
 
 /* show-query-caches: prints what the head caches for repeated queries: each bookmark, which is the
  * sample after which decoding of a series resumes, and the number of cached selector results. */
-static void recent(void)
+static void print_query_caches(void)
 {
     struct head *head = &store.db->head;
     for (uint32_t slot = 0; head->recents.segments[0] && slot < head_slots(head); slot++) {
@@ -261,7 +261,8 @@ static void recent(void)
 
 /* ---- Labels, exemplars and metadata ---- */
 
-/* label-names, label-values NAME: both accept [--match=MATCHERS --limit=N]. */
+/* label-names, label-values NAME: prints the label names, or the values of one label, on one line.
+ * Both accept [--match=MATCHERS --limit=N]. */
 static void list_labels(void)
 {
     struct querier *querier = step_querier();
@@ -284,7 +285,8 @@ static void list_labels(void)
     finish_step(querier, ok, &err, &out);
 }
 
-/* query-exemplars [MATCHERS...] */
+/* query-exemplars [MATCHERS...]: prints a line for each matching series with exemplars. Each
+ * exemplar shows its value, the first 8 bytes of its label `id`, and its timestamp. */
 static void print_exemplars(void)
 {
     struct querier *querier = step_querier();
@@ -314,7 +316,8 @@ static void print_exemplars(void)
     finish_step(querier, ok, &err, &out);
 }
 
-/* query-metadata SERIES... */
+/* query-metadata SERIES...: prints the type, unit and help text of each series that has
+ * metadata. */
 static void print_metadata(void)
 {
     struct querier *querier = step_querier();
@@ -336,7 +339,7 @@ const struct scenario_command store_read_commands[] = {
     { "query", read_series },
     { "query-chunks", read_series },
     { "query-count", count_series },
-    { "show-query-caches", recent },
+    { "show-query-caches", print_query_caches },
     { "label-names", list_labels },
     { "label-values", list_labels },
     { "query-exemplars", print_exemplars },

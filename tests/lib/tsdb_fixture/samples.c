@@ -22,12 +22,14 @@ static uint64_t hash_of(int64_t t)
     return (x ^ x >> 29) * UINT64_C(0xbf58476d1ce4e5b9);
 }
 
-static uint64_t noise(int64_t t)
+/* Returns the value of a random-float sample at t. Bit 62 is the highest bit of the exponent. */
+static uint64_t random_float_bits(int64_t t)
 {
     return hash_of(t) & ~(UINT64_C(1) << 62); /* never NaN */
 }
 
-/* The word has the form KIND[(VALUE)]@FIRST[,SECOND][..LAST]. */
+/* Parses KIND[(VALUE)]@FIRST[,SECOND][..LAST]. For example, "float(2)@10,20..50" is the value 2 at
+ * the times 10, 20, 30, 40 and 50. Without SECOND, the step is 1. */
 struct sample_range sample_range_parse(struct str word)
 {
     struct str description = cut_before(&word, "@");
@@ -99,6 +101,8 @@ static struct float_histogram *to_float_histogram(const struct int_histogram *hi
     return converted;
 }
 
+/* Stores the next sample in out, or returns false after the last one. If the range specifies no
+ * value, each sample's value is its timestamp. */
 bool sample_range_next(struct sample_range *range, struct raw_sample *out)
 {
     if (range->done)
@@ -111,7 +115,7 @@ bool sample_range_next(struct sample_range *range, struct raw_sample *out)
     case VALUE_EXEMPLAR:
         break;
     case VALUE_RANDOM_FLOAT:
-        out->v = noise(range->t);
+        out->v = random_float_bits(range->t);
         break;
     case VALUE_HISTOGRAM:
     case VALUE_CUSTOM_HISTOGRAM:
@@ -195,7 +199,7 @@ static const char *describe_value(const struct raw_sample *sample, enum sample_o
 {
     if (sample->h || sample->fh)
         return describe_histogram(sample, origin);
-    if (sample->v == noise(sample->t) && sample->t != 0)
+    if (sample->v == random_float_bits(sample->t) && sample->t != 0)
         return kind_names[VALUE_RANDOM_FLOAT].p;
     return format_kind(VALUE_FLOAT, format_value("", sample->t, f64_from_bits(sample->v)), "");
 }

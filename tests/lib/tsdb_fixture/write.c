@@ -68,6 +68,8 @@ static void finish_step(struct appender *appender)
         commit(appender);
 }
 
+/* Prints why an append has failed, if it has. The appender's detailed error is added if it differs
+ * from the text of the status. */
 static void print_rejection(struct appender *appender, const char *what, enum append_status status)
 {
     if (status == APPEND_OK)
@@ -289,6 +291,7 @@ const struct scenario_command store_write_commands[] = {
 
 /* ---- Tools that work on the directory of a closed TSDB ---- */
 
+/* Appends a line about a block, and checks its reported size against the files on the disk. */
 static void write_block_summary(struct buf *out, const struct tsdb_block_info *block)
 {
     const uint64_t size =
@@ -338,7 +341,7 @@ static void list_blocks(void)
     struct err err = { 0 };
     struct buf out = { 0 };
     struct tsdb_block_info *blocks;
-    size_t count = SIZE_MAX;
+    size_t count = SIZE_MAX; /* This reveals a count that is not set. */
     if (!tsdb_list_blocks(store.options.fs, STR("data"), scenario_arena(), &blocks, &count, &err))
         scenario_print_err(&err);
     else

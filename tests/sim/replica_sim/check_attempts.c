@@ -4,7 +4,9 @@
  * deadlines may make attempts overlap. */
 #include "judge.h"
 
-/* Judges the attempt `message` by the one that follows it, which may be NULL. */
+/* Checks that the first attempt of a firing notification does not overlap the next attempt, and is
+ * retried promptly after a temporary failure. `next` is NULL if none follows. Only a healthy
+ * cluster of tocsin replicas is judged. */
 static void check_attempt(struct judge *judge, const struct message *message,
                           const struct message *next)
 {

@@ -211,7 +211,8 @@ static void check_firing(const struct delivery *delivery, size_t alert)
         check_fallback(delivery, alert);
 }
 
-/* Checks that a message may list an alert as resolved. */
+/* Fails if an alert is sent as resolved to the chat integration, which has send_resolved: false, or
+ * while it is certainly unresolved on the sender or firing on a peer. */
 static void check_resolved(const struct delivery *delivery, size_t alert)
 {
     const struct message *message = delivery->message;
@@ -257,7 +258,8 @@ static bool resolves_open_alert(const struct judge *judge, const struct message 
     return open & message->resolved;
 }
 
-/* Returns true if the message has a change, or an alert that may be a new incident. */
+/* Returns true if a message is no duplicate of the previous one: it lists a newly firing or
+ * resolved alert, or an alert may have ended and fired again between the two. */
 static bool has_new_information(const struct delivery *delivery)
 {
     const struct judge *judge = delivery->judge;
@@ -432,6 +434,8 @@ static bool sender_must_know(const struct judge *judge, const struct message *me
     return known.start <= message->sent_ms && message->sent_ms < known.end;
 }
 
+/* Checks the receiver of an accepted message, the state and content of each alert, and that it is
+ * no duplicate. `previous` is what the receiver last accepted for the group, or NULL. */
 static void check_message(struct judge *judge, const struct message *message,
                           const struct message *previous)
 {

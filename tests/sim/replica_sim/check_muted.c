@@ -93,6 +93,9 @@ static void check_message(const struct receiver_state *state, const struct messa
                        "%s got the resolution of the group", receiver_name(state->receiver));
 }
 
+/* Replays the messages that a receiver has accepted for a group, and checks for missing and wrong
+ * resolutions. It stops when a sender may lack the previous notification log entry, because that
+ * sender cannot know which alerts the receiver has as firing. */
 static void check_receiver(struct judge *judge, size_t group, enum receiver receiver)
 {
     struct receiver_state state = { .judge = judge, .group = group, .receiver = receiver };

@@ -16,6 +16,8 @@ struct evidence {
     bool group_failed; /* Any attempt for the group has failed. */
 };
 
+/* Summarizes the attempts during `period` to send the outcome's alert to its receiver. A message is
+ * accepted when the receiver takes it, and confirmed when its sender has read that response. */
 static struct evidence find_evidence(const struct judge *judge, size_t node,
                                      const struct reported_outcome *outcome, struct period period)
 {
@@ -122,6 +124,9 @@ static void check_complete(struct judge *judge, size_t node, size_t alert)
     }
 }
 
+/* Checks the incident outcomes that each replica has recorded. `notified` always needs an accepted
+ * message. Other outcomes and missing ones are judged only if the run has no faults other than
+ * receiver errors, because only then do the messages determine them. */
 void check_outcomes(struct judge *judge)
 {
     const struct scenario *scenario = judge->scenario;

@@ -20,6 +20,8 @@ struct subject {
     bool must_open_incident; /* Only a page that opens a new incident for the group counts. */
 };
 
+/* Prepares the checks of one alert, receiver and replica. A notification is due while the replica
+ * can send and the alert certainly fires and is not muted. */
 static struct subject subject_of(struct judge *judge, size_t node, size_t alert,
                                  enum receiver receiver)
 {
@@ -721,6 +723,8 @@ static void check_resolutions(const struct subject *subject)
         check_resolution(subject, page, NULL, resolution_due);
 }
 
+/* Checks that a receiver has got every notification of an alert that one replica had to send. A
+ * fallback needs no repeats, and the chat integration has send_resolved: false. */
 static void check_subject(struct judge *judge, size_t node, size_t alert, enum receiver receiver)
 {
     if (!(judge->history->groups[judge->history->alerts[alert].group].receivers & BIT(receiver)))

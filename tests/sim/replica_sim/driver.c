@@ -28,6 +28,8 @@ static int64_t from_wire(struct wire_time time)
 
 /* ---- Configuration ---- */
 
+/* Compiles two configurations with different hashes. The second, for FAULT_ROLLOUT, appends an
+ * unused receiver to the list with which the YAML text ends. */
 void driver_load_configs(struct sim *sim)
 {
     for (size_t i = 0; i < ARRAY_LEN(sim->configs); i++) {
@@ -99,7 +101,8 @@ static uint64_t rule_group_id(size_t rule_group)
     return rule_groups_id(2 * rule_group + 1, /*shard=*/0);
 }
 
-/* Completes missing times as the API does. The annotation changes with each report. */
+/* Converts a simulated report to the alert that a replica receives, and completes missing times as
+ * the API does. The annotation `sent` lets the judge tell which report a notification shows. */
 static struct alert_spec spec_of(const struct node *node, struct arena *arena,
                                  const struct batch *batch, const struct report *report)
 {
@@ -152,6 +155,8 @@ static void announce_rule_groups(struct node *node, unsigned run)
     submit(node, request);
 }
 
+/* Submits a batch of reports to a replica as one request. A ping becomes a heartbeat. A local rule
+ * evaluation lists all alerts of its group, so an absent alert is reported by omitting it. */
 void driver_submit_batch(struct node *node, const struct batch *batch)
 {
     const struct sim *sim = node->sim;
@@ -198,6 +203,8 @@ bool driver_can_acknowledge(const struct node *node, size_t alert)
     return find_listed(node, alert) != NULL;
 }
 
+/* Returns the silence that encodes an acknowledgement of silence->alerts, with the start of each
+ * alert's current incident. The replica must list all of these alerts. */
 static struct silence_spec ack_spec_of(const struct node *node, struct arena *arena,
                                        const struct silence_history *silence)
 {
@@ -238,6 +245,8 @@ static struct silence_spec silence_spec_of(const struct sim *sim, struct arena *
                                   .comment = STR("maintenance") };
 }
 
+/* Submits the latest write of a silence or an acknowledgement. The first write creates it, and
+ * later ones refer to its ID. A write whose end time is now expires it. */
 void driver_submit_silence(struct node *node, size_t silence)
 {
     const struct sim *sim = node->sim;
@@ -284,7 +293,8 @@ static size_t index_of(const struct alert *alert)
     return workload_find_alert(heartbeat.n ? heartbeat : alert_label_value(alert, STR("instance")));
 }
 
-/* `name` starts with the name of the receiver. */
+/* Maps an integration to enum receiver. `name` starts with the configured receiver's name. Except
+ * for steps and the fallback, the first integration is the pager and the second is the chat. */
 static enum receiver receiver_of(struct str name, bool is_first_integration)
 {
     for (enum receiver receiver = RECEIVER_STEP1; receiver < RECEIVERS; receiver++)
@@ -293,6 +303,8 @@ static enum receiver receiver_of(struct str name, bool is_first_integration)
     return is_first_integration ? RECEIVER_PAGER : RECEIVER_CHAT;
 }
 
+/* Notes the fingerprint of a workload alert. Watchdog is skipped, because it is only a heartbeat:
+ * its index stands for the HeartbeatMissed alert. */
 void driver_on_alert(struct sim *sim, const struct alert *alert)
 {
     if (index_of(alert) < ALERTS &&
@@ -300,6 +312,8 @@ void driver_on_alert(struct sim *sim, const struct alert *alert)
         sim->fingerprints[index_of(alert)] = alert->fp;
 }
 
+/* Converts the outcome of a delivery to a REPORTED_ constant. The judge divides missed incidents
+ * into those whose delivery failed and those that ended early. */
 static unsigned reported_kind(const struct incident_record *record,
                               const struct incident_delivery *delivery)
 {
@@ -356,7 +370,7 @@ void driver_collect_outcomes(struct node *node)
         return;
 
     struct buf bytes = { 0 };
-    void *added = history_new(0);
+    void *added = history_new(/*bytes_max=*/0); /* 0 selects the default size. */
     history_drain(node->alert_history, &bytes);
     history_restore(added, buf_view(&bytes));
     history_visit_page(added, /*since=*/0, collect_outcome, node);
@@ -364,6 +378,8 @@ void driver_collect_outcomes(struct node *node)
     buf_deinit(&bytes);
 }
 
+/* Converts a notification attempt to the record that the judge reads. An alert's first annotation
+ * holds the time at which its report was sent. LONG_AGO stands for an alert without that time. */
 static struct message message_of(const struct sim *sim, const struct notify_attempt *attempt)
 {
     struct message message = { .receiver = receiver_of(attempt->notification->receiver,

@@ -54,6 +54,7 @@ static void begin_kill(struct sim *sim, struct node *node)
     node_kill(node);
 }
 
+/* Kills the process and loses its unsynced writes: all of them, or all but a random prefix. */
 static void begin_power_failure(struct sim *sim, struct node *node)
 {
     struct rng *rng = random_now(sim, PART_FAULT_EFFECTS, node->index);
@@ -98,7 +99,7 @@ static void replace_disk(struct node *node, struct memfs *disk)
 
 static void begin_disk_loss(struct sim *sim, struct node *node)
 {
-    replace_disk(node, copy_disk(sim, NULL));
+    replace_disk(node, copy_disk(sim, /*original=*/NULL));
 }
 
 static void begin_cloned_disk(struct sim *sim, struct node *node)
@@ -197,6 +198,7 @@ static void end_skew(struct sim *sim, struct node *node)
     node->skew_ms = 0;
 }
 
+/* Leaves between 1 and 300 bytes free on the machine's disk. */
 static void begin_disk_full(struct sim *sim, struct node *node)
 {
     struct rng *rng = random_now(sim, PART_FAULT_EFFECTS, node->index);
@@ -329,7 +331,7 @@ static void end_fault(struct sim *sim, struct event *event)
     TRACE(sim, node, "FAULT ENDS: %s", fault_types[event->fault].name);
     node->faults &= ~BIT(event->fault);
     periods_switch(&sim->arena, &sim->history.machines[node->index].faults[event->fault],
-                   sim->now_ms, false);
+                   sim->now_ms, /*holds=*/false);
     if (fault_types[event->fault].end)
         fault_types[event->fault].end(sim, node);
 }
@@ -346,7 +348,7 @@ static void begin_fault(struct sim *sim, struct event *event)
     TRACE(sim, node, "FAULT: %s", type->name);
     node->faults |= BIT(event->fault);
     periods_switch(&sim->arena, &sim->history.machines[node->index].faults[event->fault],
-                   sim->now_ms, true);
+                   sim->now_ms, /*holds=*/true);
     if (type->begin)
         type->begin(sim, node);
     sim_schedule(sim, event->duration_ms,

@@ -66,6 +66,8 @@ static void choose_default_timers(struct scenario *scenario, struct rng *rng)
     scenario->alerts_gc_ms = 1800000;
 }
 
+/* Derives the timers, the cluster and the kinds of fault from the seed. One seed in eight uses the
+ * upstream default timers, and the others use short ones, which need less simulated time. */
 static void choose_scenario(struct sim *sim)
 {
     struct rng *rng = random_now(sim, PART_SCENARIO, 0);
@@ -146,6 +148,8 @@ static const char *find_difference(struct sim *sim)
     return NULL;
 }
 
+/* Runs the incidents and faults, followed by a quiet period for outstanding notifications. The
+ * replicas must then agree on the members and the silences within CONVERGE_MS. */
 static void run_phases(struct sim *sim)
 {
     const int64_t active_ms = ACTIVE_MS * sim->scenario.pace;
@@ -185,6 +189,8 @@ static void apply_known_faults(uint64_t seed, struct verdict *verdict)
     }
 }
 
+/* Runs and judges one seed, and returns true if it passes. With `verbose`, it traces the alert that
+ * --alert selects, or all alerts. */
 static bool simulate(uint64_t seed, bool verbose)
 {
     struct sim *sim = MEM_NEW(struct sim);
@@ -273,6 +279,6 @@ int main(int argc, char **argv)
         return run_known_faults() ? 0 : 1;
 
     const char *program = has_mute_action ? "replica_sim --mute-action" : "replica_sim";
-    const int status = seeds_main(argc, argv, program, 200, simulate);
+    const int status = seeds_main(argc, argv, program, /*seeds=*/200, simulate);
     return summary_print(summary) ? status : 1;
 }

@@ -120,6 +120,8 @@ static int64_t earliest_override_ms(const struct judge *judge, const struct repo
         if (at_ms + RACE_MS < report->sent_ms)
             continue;
 
+        /* A resolution that another rule's failed scrape has caused only shortens the report's
+         * lifetime. */
         if (resolution->no_data && !is_same_firing(report, resolution) &&
             !model_has_fault(judge, PAUSES, report->sent_ms - GUARANTEE_MS, report->sent_ms)) {
             result_ms =
@@ -188,8 +190,9 @@ static void add_certain_firing(struct judge *judge, const struct report *report,
                     earlier(end_ms, earliest_new_end_ms(judge, report)));
 }
 
-/* Returns until when a report that expires at expiry_ms may be stale on a replica. A copy from before
- * a start is stale for one lifetime from its expiry or from that start, whichever is later. */
+/* Returns the latest time at which a replica treats an expired report as resolved. That is normally
+ * expiry_ms. A report from before a restart may first be stale (sent neither as firing nor as
+ * resolved) for one lifetime from its expiry or from the restart, whichever is later. */
 static int64_t latest_resolution_ms(const struct judge *judge, const struct report *report,
                                     size_t node, int64_t expiry_ms)
 {
@@ -299,7 +302,7 @@ static void add_possible_firing(struct judge *judge, const struct report *report
             continue;
         }
 
-        /* The resolution of another Prometheus certainly counts only on a replica that received it. */
+        /* The resolution of another Prometheus certainly counts only where it was received. */
         const int64_t ended_ms = alert->source == SOURCE_RULES || is_same_firing(report, resolution)
                                      ? known.start
                                      : received_here_ms;
@@ -318,6 +321,8 @@ static void add_possible_firing(struct judge *judge, const struct report *report
                 earlier(fires_until_ms, fires_upstream_until_ms));
     periods_add(judge->arena, &model->may_be_unresolved, received.first_ms, unresolved_until_ms);
 
+    /* While this report fires, a sender may still re-send the resolution of another, earlier
+     * firing. */
     FOR_EACH (end, alert->reports)
         if (end->state == REPORT_RESOLVED && end->sent_ms < fires_until_ms &&
             end->changed_ms <= received.last_ms && !is_same_firing(report, end) &&
@@ -349,8 +354,9 @@ static void add_outages(struct judge *judge, size_t node, size_t alert, struct p
     }
 }
 
-/* A replica does not resolve an alert that is sent only to a peer and still fires there. This covers
- * the first firing, because the resolution of an earlier one could be late. */
+/* Fills in fires_on_peer: the periods in which `node` must not resolve an alert, because it is sent
+ * only to a peer and still fires there. Only the first firing is covered, because during a later
+ * one `node` could still be sending the previous resolution. */
 static void add_firing_on_peers(struct judge *judge, size_t node, size_t alert)
 {
     const struct alert_history *alert_history = &judge->history->alerts[alert];

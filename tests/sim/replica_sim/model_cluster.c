@@ -47,6 +47,9 @@ static int64_t longest_flush_ms(const struct scenario *scenario)
     return flush_timeout_ms(scenario, (int64_t)scenario->nodes * scenario->peer_timeout_ms);
 }
 
+/* Returns true if the cluster has settled after its first start, and has no wrong clock and no
+ * fault other than `tolerated` from `from` to `to`. An earlier fault also counts for as long as a
+ * flush or the recovery of the membership can last. */
 bool model_is_fault_free_except(const struct judge *judge, fault_set tolerated, int64_t from,
                                 int64_t to)
 {
@@ -55,6 +58,8 @@ bool model_is_fault_free_except(const struct judge *judge, fault_set tolerated, 
            !model_has_fault(judge, ~tolerated, since_ms, to);
 }
 
+/* Counts the kinds of fault that can affect a notification at at_ms: those within the preceding
+ * alert lifetime plus the longest flush. */
 int model_count_faults(const struct judge *judge, int64_t at_ms)
 {
     const int64_t since_ms =
@@ -114,6 +119,8 @@ static bool may_retry(const struct judge *judge, size_t group, int64_t at_ms)
            periods_overlap(judge->history->groups[group].outages, since_ms, at_ms);
 }
 
+/* Returns the longest time from a change of a group until the replica must have sent it. The next
+ * flush waits for group_interval and for the current flush, which may retry until its timeout. */
 int64_t model_notify_delay_ms(const struct judge *judge, size_t node, size_t group, int64_t at_ms)
 {
     const struct scenario *scenario = judge->scenario;
@@ -125,6 +132,8 @@ int64_t model_notify_delay_ms(const struct judge *judge, size_t node, size_t gro
     return next_flush_ms + model_send_delay_ms(judge, node, at_ms);
 }
 
+/* Returns the first part of `set` after `from` that is so long that the replica must have sent a
+ * notification for the group by its end, or NO_PERIOD. */
 struct period model_first_send_window(const struct judge *judge, size_t node, size_t group,
                                       struct periods set, int64_t from)
 {
@@ -139,6 +148,9 @@ struct period model_first_send_window(const struct judge *judge, size_t node, si
     return NO_PERIOD;
 }
 
+/* Returns the earliest time at which the flush that produced a message can have begun. Without
+ * faults, that is about one peer wait before the send. Otherwise it can be a whole flush
+ * timeout. */
 int64_t model_earliest_flush_ms(const struct judge *judge, const struct message *message)
 {
     const int64_t wait_ms = peer_wait_ms(judge, message->node, message->sent_ms);
@@ -168,6 +180,8 @@ static int64_t kept_until_ms(const struct judge *judge, size_t node, int64_t at_
     return periods_next(judge->replicas[node].data_loss, at_ms).start;
 }
 
+/* Returns the period in which replica `node` must have a write that replica `origin` accepted at
+ * at_ms, or NO_PERIOD if nothing guarantees its arrival. */
 struct period model_has_write(const struct judge *judge, enum write_kind kind, size_t origin,
                               int64_t at_ms, size_t node)
 {
@@ -199,6 +213,8 @@ struct period model_has_write(const struct judge *judge, enum write_kind kind, s
                             kept_until_ms(judge, node, arrival_ms, arrival_ms + SYNC_MS) };
 }
 
+/* Returns the period in which `node` must have the notification log entry of a message. That
+ * requires that the sender ran without a pause until it read the receiver's confirmation. */
 struct period model_has_logged(const struct judge *judge, const struct message *message,
                                size_t node)
 {

@@ -69,6 +69,7 @@ static bool is_dropped(struct rng *rng, fault_set faults, size_t bytes)
            ((faults & BIT(FAULT_HEAVY_LOSS)) && random_one_in(rng, 2));
 }
 
+/* Delivers a UDP packet after a random delay, unless a fault drops it. One in 50 arrives twice. */
 static void send_packet(struct node *from, struct node *to, struct str bytes)
 {
     struct sim *sim = from->sim;
@@ -133,6 +134,9 @@ static void send_segment(struct socket *from, enum gossip_event_kind kind, struc
                                  .bytes = bytes });
 }
 
+/* Handles a TCP segment as the destination's kernel would. A segment that is out of order or cannot
+ * reach the machine is retransmitted. A connection is refused if the process is down, and data for
+ * a closed socket causes a reset. */
 static void receive_segment(struct sim *sim, struct event *event)
 {
     struct socket *to = event->data, *from = to->remote;

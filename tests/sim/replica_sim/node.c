@@ -146,6 +146,8 @@ static void run_step(struct node *node, const struct replica_event *event)
     }
 }
 
+/* Passes an event to the replica, performs the effects and arms its timer again. The process exits
+ * if the event has completed its shutdown. */
 void node_step(struct node *node, const struct replica_event *event)
 {
     const enum replica_phase before = replica_phase(node->replica);
@@ -249,6 +251,8 @@ static void on_left(void *arg)
     sim_schedule(node->sim, 0, (struct event){ .run = finish_stop, .node = node });
 }
 
+/* Creates the replica's gossip node on the simulated network, with every machine as a peer. A
+ * replica that plays an Alertmanager advertises no metadata. */
 static void open_gossip(struct node *node, struct str name)
 {
     static const struct str hosts[NODES_MAX] = { STR_INIT("host0:9094"), STR_INIT("host1:9094"),
@@ -293,7 +297,7 @@ void node_init(struct sim *sim, size_t index)
                            .index = index,
                            .is_alertmanager = sim->scenario.alertmanagers & BIT(index),
                            .disk = memfs_new(),
-                           .alert_history = history_new(0),
+                           .alert_history = history_new(/*bytes_max=*/0),
                            .mono_offset_ms = random_between(rng, 1000000, 1000000000),
                            .suspended_input_end = &node->suspended_input,
                            .replica_timer = { .run = on_replica_timer, .node = node },
@@ -344,6 +348,8 @@ static void retry_start(struct sim *sim, struct event *event)
         node_start(node);
 }
 
+/* Starts a replica with the state on its disk. If it cannot open that state, it tries again after
+ * RESTART_MS during a disk fault, and fails the run otherwise. */
 void node_start(struct node *node)
 {
     struct sim *sim = node->sim;
@@ -459,7 +465,7 @@ void node_kill(struct node *node)
     timer_disarm(&sim->events, &node->replica_timer.entry);
     sim_run_suspended_input(sim, node);
 
-    /* The remaining calls only free memory. Nothing that they write reaches the disk. */
+    /* The remaining calls must only free memory. UINT64_MAX makes every disk operation fail. */
     memfs_set_faults(node->disk, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
     return_jobs(node);
     run_step(node, &(struct replica_event){ .kind = REPLICA_CLOSE });

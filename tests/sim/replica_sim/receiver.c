@@ -58,6 +58,9 @@ static void finish_attempt(struct sim *sim, struct event *event)
     driver_finish_attempt(event->node, event->attempt_id, response, sim->now_ms - message->sent_ms);
 }
 
+/* Returns the receiver's response to an attempt. A scheduled outage of the pager takes precedence
+ * over the sending machine's faults. FAULT_SINGLE_ERROR never fails an attempt after a failed
+ * one. */
 static enum response choose_response(const struct node *node, const struct message *message)
 {
     const struct sim *sim = node->sim;
@@ -89,6 +92,8 @@ static int64_t choose_latency_ms(const struct node *node, const struct message *
                           sim->scenario.receiver_latency_ms);
 }
 
+/* Records an attempt and its response in the history, and schedules its end. If the latency reaches
+ * timeout_ms, the replica sees a failure even if the receiver has accepted the message. */
 void receiver_start_attempt(struct node *node, uint64_t id, struct message message,
                             int64_t timeout_ms)
 {

@@ -197,12 +197,15 @@ static bool evaluate_and_check_due(struct sim *sim, size_t evaluator, size_t ale
     return true;
 }
 
-/* The last digit of a sender is its evaluator. The others count its host names or rule groups. */
+/* Returns a nonzero ID whose last decimal digit is evaluator + 1. `variant` is how often a
+ * Prometheus server has been renamed, or the index of a replica's rule group. */
 static unsigned sender_id(size_t evaluator, size_t variant)
 {
     return (unsigned)(10 * variant + evaluator + 1);
 }
 
+/* Runs one evaluation of a Prometheus server unless it is down, and schedules the next. Alerts that
+ * have changed or are due for a re-send go to those of its replicas that are not cut off. */
 static void evaluate_prometheus(struct sim *sim, struct event *event)
 {
     static const enum source sources[PROMETHEUS_SERVERS] = { SOURCE_PAIR, SOURCE_PAIR,
@@ -232,7 +235,8 @@ static void evaluate_prometheus(struct sim *sim, struct event *event)
     send_batch(sim, rng, &batch, to);
 }
 
-/* A local rule also reports its pending and firing alerts at each evaluation. */
+/* Evaluates one rule of a replica and adds its report to the batch. Unlike Prometheus, it reports a
+ * pending or firing alert at every evaluation, as REPORT_FAILED if the query fails. */
 static void evaluate_local_rule(struct sim *sim, struct node *node, size_t alert,
                                 struct batch *batch)
 {
@@ -332,6 +336,7 @@ static void run_client(struct sim *sim, struct event *event)
     sim_schedule(sim, next_ms - sim->now_ms, *event);
 }
 
+/* Sends a heartbeat and schedules the next. An incident is a period in which none is sent. */
 static void send_heartbeat(struct sim *sim, struct event *event)
 {
     struct rng *rng = random_now(sim, PART_CLIENTS, event->alert);
@@ -351,6 +356,8 @@ static void send_heartbeat(struct sim *sim, struct event *event)
                alert->source == SOURCE_PING ? load_balancer_target(sim, rng) : ALL_REPLICAS);
 }
 
+/* Schedules the first event of each sender. Evaluations and heartbeats start at a random phase, and
+ * API clients with their first incident. A cluster with an Alertmanager has no heartbeats. */
 void senders_start(struct sim *sim)
 {
     struct rng *rng = random_now(sim, PART_SENDER_SCHEDULE, 0);

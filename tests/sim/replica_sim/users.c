@@ -37,6 +37,8 @@ static int64_t random_duration_ms(struct sim *sim, struct rng *rng)
     return random_between(rng, 15000, 100000) * sim->scenario.pace;
 }
 
+/* Creates a silence or an acknowledgement of random duration. Three in four acknowledgements last
+ * for an hour instead, so that they do not expire during their incident. */
 static void create_silence(struct sim *sim, struct rng *rng, struct node *node,
                            struct silence_history silence)
 {
@@ -77,6 +79,8 @@ static void change_silence(struct sim *sim, struct rng *rng, struct node *node, 
     write_silence(sim, node, silence, expires ? 0 : random_duration_ms(sim, rng));
 }
 
+/* Changes a silence, creates one, or acknowledges an alert, on a random replica with a correct
+ * clock. Nobody acknowledges in a cluster with an Alertmanager. */
 static void perform_random_user_action(struct sim *sim, struct event *event)
 {
     struct rng *rng = random_now(sim, PART_USERS, 0);
@@ -127,6 +131,8 @@ static struct rng response_rng(const struct sim *sim, size_t alert)
     return random_for(sim, PART_ON_CALL, (size_t)began_ms * ALERTS + alert, pages);
 }
 
+/* Makes the person on call respond to one in four pages of a group with escalation steps, within
+ * half of the first step's delay. */
 void users_on_message(struct sim *sim, const struct message *message)
 {
     const bool escalates = sim->history.groups[message->group].receivers & BIT(RECEIVER_STEP1);

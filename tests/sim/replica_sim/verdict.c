@@ -63,6 +63,7 @@ const char *check_name(enum check check)
     return names[check];
 }
 
+/* Returns an empty summary in shared memory, so that forked workers can add their results. */
 struct summary *summary_new(void)
 {
     struct summary *summary =

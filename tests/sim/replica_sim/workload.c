@@ -105,6 +105,8 @@ static void trace_change(struct sim *sim, struct event *event)
                  event->starts ? "starts" : "ends");
 }
 
+/* Chooses the source, the `for` period and the incidents of one alert at random. A value that
+ * PICK() lists several times is more likely. */
 static void create_alert(struct sim *sim, size_t index, int64_t duration_ms)
 {
     static const char *const sources[] = {
@@ -141,6 +143,8 @@ static void create_alert(struct sim *sim, size_t index, int64_t duration_ms)
     }
 }
 
+/* Creates the alerts, and records for the judge which receivers each group has. That must agree
+ * with the routes of workload_write_config(). A group with a fallback gets outages of its pager. */
 void workload_create(struct sim *sim, int64_t duration_ms)
 {
     for (size_t alert = 0; alert < ALERTS; alert++)
@@ -161,6 +165,7 @@ void workload_create(struct sim *sim, int64_t duration_ms)
                                /*gap_ms=*/200000, duration_ms);
     }
 
+    /* Choose the mute time interval of Backup, which can be configured only in whole minutes. */
     struct rng *rng = random_now(sim, PART_ROUTES, BACKUP);
     const int64_t muted_ms = random_between(rng, 1, duration_ms / MINUTE_MS - 1) * MINUTE_MS;
     sim->history.groups[BACKUP].muted =

@@ -78,6 +78,8 @@ static void values_of_any_length_round_trip(void **state)
     alert_schema_table_deinit(&schemas);
 }
 
+/* Two alerts with the same URL and names share the memory of their equal summary. It stays valid
+ * for the second alert after the first is released. */
 static void equal_values_of_one_rule_are_stored_once(void **state)
 {
     (void)state;
@@ -113,6 +115,7 @@ static void alerts_of_one_rule_share_a_schema(void **state)
     assert_ptr_not_equal(a->schema, other_url->schema);
     assert_str(a->schema->generator_url, "http://p/g");
 
+    /* With the same URL, other label or annotation names also need another schema. */
     struct label labels[] = { { STR("alertname"), STR("A") } };
     struct label annotations[] = { { STR("instance"), STR("a") } };
     struct alert_spec spec = { .labels = { labels, 1 },
@@ -135,8 +138,9 @@ static void alerts_of_one_rule_share_a_schema(void **state)
     alert_release(without_instance);
 }
 
-/* A sender that uses a new URL each time must not grow the table, and schemas in use stay shared.
- */
+/* Each generator URL needs its own schema. While KEPT alerts stay alive, a sender creates and
+ * releases many with unique URLs. Each new schema sweeps a part of the table, so the table must
+ * stay within a small multiple of KEPT, and the schemas in use must still be shared afterwards. */
 static void unused_schemas_are_freed(void **state)
 {
     (void)state;
@@ -167,11 +171,13 @@ static void unused_schemas_are_freed(void **state)
 
     /* A removal can move entries behind the cursor, so one sweep may miss some. */
     for (size_t i = 0; i < 4; i++)
-        alert_schema_table_sweep(&schemas, SIZE_MAX);
+        alert_schema_table_sweep(&schemas, /*buckets=*/SIZE_MAX);
     assert_int_equal(schemas.by_hash.count, 0);
     alert_schema_table_deinit(&schemas);
 }
 
+/* Every pair of alerts must compare as their positions in the table do. An alert that lacks job or
+ * instance sorts after those that have it. */
 static void order_is_by_job_then_instance_then_labels(void **state)
 {
     (void)state;
@@ -199,7 +205,7 @@ static void order_is_by_job_then_instance_then_labels(void **state)
         if (ascending[i].job)
             labels[n++] = (struct label){ STR("job"), str_c(ascending[i].job) };
         struct alert_spec spec = { .labels = labels_normalize(labels, n) };
-        alerts[i] = alert_new(NULL, &spec);
+        alerts[i] = alert_new(/*schemas=*/NULL, &spec);
     }
 
     for (size_t i = 0; i < ARRAY_LEN(ascending); i++)
@@ -213,7 +219,8 @@ static void order_is_by_job_then_instance_then_labels(void **state)
         alert_release(alerts[i]);
 }
 
-/* If job and instance are equal, the label sets decide. */
+/* For random alerts without job and instance, alert_compare() on the packed labels must agree with
+ * labels_cmp() on the original label sets. */
 static void packed_label_order_matches_label_set_order(void **state)
 {
     (void)state;
@@ -232,7 +239,7 @@ static void packed_label_order_matches_label_set_order(void **state)
                                            str_c(texts[rng_below(&rng, 4)]) };
         sets[i] = labels_normalize(labels[i], 3);
         struct alert_spec spec = { .labels = sets[i] };
-        alerts[i] = alert_new(NULL, &spec);
+        alerts[i] = alert_new(/*schemas=*/NULL, &spec);
     }
 
     for (size_t i = 0; i < ALERTS; i++)
@@ -267,8 +274,8 @@ static void source_depends_on_external_url_address_and_start(void **state)
     assert_int_equal(source_of("http://p/", "10.0.0.1", start), ALERT_SOURCE_CLIENTS);
 }
 
-/* tocsin's built-in alerts are the exception: they keep their source from one firing to the
- * next. */
+/* The source ID of a local rule's alert changes with the process, the rule group and startsAt.
+ * tocsin's built-in alerts are the exception: their ID does not depend on startsAt. */
 static void source_of_a_rule_depends_on_process_group_and_start(void **state)
 {
     (void)state;
@@ -284,7 +291,9 @@ static void source_of_a_rule_depends_on_process_group_and_start(void **state)
                      alert_source_of_group(PROCESS, ALERT_GROUP_BUILTIN, later));
 }
 
-/* The stored alert lasts from 10 s to 20 s. Each case posts another range. */
+/* The stored alert lasts from 10 s to 20 s. Each case posts another range at now_s, which is 0 by
+ * default. keeps_start and keeps_end say which stored times must survive the merge. Each time must
+ * keep its UTC offset, which is 1 s in the stored alert and 0 in the posted one. */
 static void times_merge_only_if_ranges_overlap_strictly(void **state)
 {
     (void)state;

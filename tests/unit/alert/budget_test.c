@@ -39,6 +39,7 @@ struct test_alert {
     bool from_peer;
 };
 
+/* Stores the alert at NOW_S, as from a client or a peer. Its annotation has text_bytes bytes. */
 static enum alert_change put(struct alert_store *store, struct test_alert alert,
                              struct alert_slot **slot)
 {
@@ -92,6 +93,8 @@ static void flood(struct alert_store *store, struct flood kind)
                      FLOOD_ALERTS - alert_store_count(store));
 }
 
+/* Alerts named Flood0 exhaust the budget. One more is rejected, from a client or from a peer, but
+ * alerts with another name are admitted. */
 static void flood_of_one_name_leaves_room_for_others(void **state)
 {
     (void)state;
@@ -134,6 +137,8 @@ static void flood_of_many_names_leaves_room_for_others(void **state)
     }
 }
 
+/* The test updates the first alert of a flood (id 0). A 10-byte annotation is accepted. An update
+ * with a 1 MiB annotation still resolves the alert, but the old annotation is kept. */
 static void stored_alert_is_updated_when_budget_is_exhausted(void **state)
 {
     (void)state;
@@ -180,11 +185,13 @@ static void charge_follows_size_and_ends_with_collection(void **state)
     assert_int_equal(used_bytes(store), small);
 
     alert_slot_retain(slot);
-    alert_store_gc(store, ALERT_GC_REGULAR, at_s(END_S), &(uint32_t){ 0 }, SIZE_MAX);
+    alert_store_gc(store, ALERT_GC_REGULAR, at_s(END_S), /*cursor=*/&(uint32_t){ 0 },
+                   /*slots_max=*/SIZE_MAX);
 
     assert_int_equal(used_bytes(store), small);
     alert_slot_release(slot);
-    alert_store_gc(store, ALERT_GC_REGULAR, at_s(END_S), &(uint32_t){ 0 }, SIZE_MAX);
+    alert_store_gc(store, ALERT_GC_REGULAR, at_s(END_S), /*cursor=*/&(uint32_t){ 0 },
+                   /*slots_max=*/SIZE_MAX);
 
     assert_int_equal(used_bytes(store), 0);
     alert_store_free(store);
@@ -223,6 +230,9 @@ static void budget_is_tight_above_a_quarter_of_its_limit(void **state)
     alert_store_free(store);
 }
 
+/* An alert's charge is the memory that the budget counts for it. The annotation shrinks or grows,
+ * first by an eighth of the charge and then by one more byte. Only the latter changes the
+ * charge. */
 static void size_change_of_up_to_an_eighth_keeps_the_charge(void **state)
 {
     (void)state;
@@ -262,6 +272,9 @@ static int capacity_for(struct alert_rank rank)
     return alert.id;
 }
 
+/* Each call fills an empty store with alerts of one rank, and returns how many fit. A more
+ * important rank must get more room. group_alerts is the size of the group that an alert would
+ * join, and route_groups is the number of groups of its route. */
 static void muted_alerts_and_large_groups_are_rejected_first(void **state)
 {
     (void)state;
@@ -282,7 +295,8 @@ static void muted_alerts_and_large_groups_are_rejected_first(void **state)
     assert_int_equal(protected, in_new_groups);
 }
 
-/* Unshared, the text of these alerts would take five times the limit. */
+/* By their estimated sizes (charges), these alerts take five times the limit. All are admitted
+ * while the measured memory is at 25% of the limit. The next is rejected when it is at 90%. */
 static void measured_memory_decides_instead_of_the_charges(void **state)
 {
     (void)state;
@@ -300,6 +314,8 @@ static void measured_memory_decides_instead_of_the_charges(void **state)
     memory_policy_free(policy);
 }
 
+/* Rendering a notification for the largest group would take the whole budget. Further alerts of
+ * that flood are rejected, but an unrelated alert is admitted. */
 static void group_that_can_never_be_rendered_leaves_room_for_others(void **state)
 {
     (void)state;

@@ -64,7 +64,8 @@ static struct wire_time wall_time(void)
     return (struct wire_time){ EPOCH_S + fixture.now_s + fixture.clock_offset_s, 0 };
 }
 
-/* Evaluates once a second. */
+/* Evaluates the built-in alerts once a second, checks that those sent are well formed, and records
+ * them in the fixture. fixture.resolutions counts only this call. */
 static void run_for_s(int seconds)
 {
     fixture.resolutions = 0;
@@ -120,6 +121,8 @@ static void startup_fires_only_if_it_takes_too_long(void **state)
     assert_only_alert("TocsinMetricsProcessDown", "after 15 minutes");
 }
 
+/* The metrics process crashes and is ready again before the next evaluation. The alert still fires
+ * for KEEP_FIRING_S, and is re-sent every 15 s (BUILTIN_RESEND_MS). */
 static void crash_between_evaluations_fires_and_resolves(void **state)
 {
     (void)state;
@@ -163,6 +166,8 @@ static void brief_fault_outlasts_a_long_group_wait(void **state)
     assert_int_equal(fixture.resolutions, 1);
 }
 
+/* Each crash comes before the alert of the previous one would resolve, and the last restart is
+ * slow. The alert fires throughout, with the start time of the first evaluation. */
 static void crash_loop_and_long_restart_are_one_alert(void **state)
 {
     (void)state;
@@ -216,6 +221,8 @@ static void condition_lasts_while_metrics_process_is_not_ready(void **state)
     assert_int_equal(fixture.resolutions, 1);
 }
 
+/* The server and the metrics process both report a full disk, the latter with 100 kB of text. One
+ * alert has both descriptions. run_for_s() checks that it is small enough to count as built-in. */
 static void two_full_disks_are_one_alert_of_bounded_size(void **state)
 {
     (void)state;
@@ -239,6 +246,7 @@ static void alerts_that_exceed_the_volume_are_reported(void **state)
     assert_only_alert("TocsinDiskNearlyFull", "has no room for the alerts");
 }
 
+/* The next regular re-send is 15 s away, so the second send can only come from the retry. */
 static void failed_send_is_retried_at_once(void **state)
 {
     (void)state;
@@ -268,6 +276,8 @@ static void clock_set_back_changes_no_duration(void **state)
     assert_int_equal(fixture.resolutions, 1);
 }
 
+/* A flood exhausts first the memory budget and then the limit per alertname. The real
+ * TocsinAlertsRejected alert, in fixture.sent[0], must be admitted in both cases. */
 static void store_admits_builtin_alerts_beyond_its_limits(void **state)
 {
     (void)state;
@@ -296,6 +306,7 @@ static void store_admits_builtin_alerts_beyond_its_limits(void **state)
         alert_store_free(store);
     }
 
+    /* An alert with more than 8 KiB of text does not count as built-in. */
     struct alert_spec large = fixture.sent[0];
     large.generator_url = arena_printf(&fixture.arena, "%9000s", "");
 
@@ -344,6 +355,8 @@ static void repaired_configuration_resolves_its_alert_at_once(void **state)
     assert_time_equal(fixture.sent[0].ends_at, wall_time());
 }
 
+/* The receiver is reported as failing until 10 s, so its alert fires at 9 s and resolves at
+ * 10 s. */
 static void failing_receiver_has_an_alert_until_its_warning_ends(void **state)
 {
     (void)state;
@@ -362,6 +375,8 @@ static void failing_receiver_has_an_alert_until_its_warning_ends(void **state)
     assert_int_equal(fixture.resolutions, 1);
 }
 
+/* At most BUILTIN_RECEIVERS_MAX failing receivers have an alert. A further one gets its alert only
+ * when the resolution of another is no longer being re-sent. */
 static void receiver_beyond_the_limit_waits_for_an_alert_to_end(void **state)
 {
     (void)state;

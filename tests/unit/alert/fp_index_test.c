@@ -27,6 +27,8 @@ static size_t count_candidates(const struct fp_index *index, fingerprint fp)
     return n;
 }
 
+/* The index stores only a 32-bit tag of each fingerprint. A lookup therefore returns the slots of
+ * all fingerprints with that tag, and removing one must keep the others. */
 static void fingerprints_with_equal_tags_are_all_found(void **state)
 {
     (void)state;

@@ -75,7 +75,9 @@ static void two_rounds_of_merges_agree_in_any_order(void **state)
     }
 }
 
-/* `steps` is the period in which an alert escalates. Two replicas have each started it again. */
+/* `steps` is the period in which an alert escalates. Two replicas have each started it again. In
+ * either order, the merge ignores the start before the end at 200, and keeps the earlier of the
+ * other two. */
 static void steps_count_from_the_first_start_after_the_last_end(void **state)
 {
     (void)state;
@@ -87,6 +89,8 @@ static void steps_count_from_the_first_start_after_the_last_end(void **state)
     assert_int_equal(MERGE(&second, &first, &old).steps.began_at, 300);
 }
 
+/* `steps` is the period in which an alert escalates. A merge keeps the first start strictly after
+ * the last end, so it takes 300 and not 200. */
 static void start_at_the_time_of_the_end_belongs_to_the_old_period(void **state)
 {
     (void)state;
@@ -127,6 +131,7 @@ static void new_route_loses_a_postponement_of_a_closed_incident(void **state)
     alert_incident_deinit(&incident);
 }
 
+/* When the clock is set back, times in the future are discarded. A time equal to `now` is kept. */
 static void clock_correction_keeps_the_times_that_are_now(void **state)
 {
     (void)state;
@@ -141,7 +146,8 @@ static void clock_correction_keeps_the_times_that_are_now(void **state)
     assert_same(route, before);
 }
 
-/* alert_incident_merge() returns true if it has changed anything. */
+/* alert_incident_merge() returns true if it has changed anything. The one route beyond the limit is
+ * dropped and counted, but a known route still accepts a newer state. */
 static void routes_from_peers_are_limited_but_still_updated(void **state)
 {
     (void)state;
@@ -176,6 +182,7 @@ static void clock_correction_discards_only_the_future(void **state)
 
     assert_same(route, before);
 
+    /* This discards reopened_at, so the resolution has the latest remaining time. */
     alert_incident_correct_clock(&incident, /*now=*/550);
     assert_int_equal(alert_incident_latest_time(&incident), 500);
 

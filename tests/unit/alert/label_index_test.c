@@ -90,6 +90,8 @@ static void assert_found_by(const char *name, uint32_t slot, size_t candidates_m
     fail_msg("slot %u is not found by %s", slot, name);
 }
 
+/* Adds and removes alerts at random. A lookup may also return stale entries, but their number must
+ * stay bounded. Removing all alerts empties the index. */
 static void every_alert_is_found_by_each_of_its_labels(void **state)
 {
     (void)state;
@@ -165,6 +167,8 @@ static void list_is_swept_when_over_half_and_over_16_are_stale(void **state)
     }
 }
 
+/* A removal leaves a stale entry in the red team's list. Slot 3 moves to the blue team, and slots 0
+ * and 1 are added again 15 times in total. That makes 16 stale entries, one too few for a sweep. */
 static void sweep_removes_duplicate_and_reused_slots(void **state)
 {
     (void)state;
@@ -183,7 +187,9 @@ static void sweep_removes_duplicate_and_reused_slots(void **state)
     assert_int_equal(count_candidates(RED_TEAM), 2);
 }
 
-/* Uses enough labels to cause collisions within the shards. Each team has two alerts. */
+/* Uses enough labels to cause collisions within the shards. Each team has two alerts. Only a shared
+ * label needs a list, so there is one per team. The second round must reuse the lists of the
+ * first. */
 static void label_removal_keeps_others_and_reuses_lists(void **state)
 {
     (void)state;
@@ -203,6 +209,8 @@ static void label_removal_keeps_others_and_reuses_lists(void **state)
     }
 }
 
+/* Removes an alert that was never indexed, first from an empty index and then from one in which
+ * another alert has the same team. */
 static void removing_absent_alert_keeps_other_alerts(void **state)
 {
     (void)state;

@@ -43,7 +43,7 @@ static bool admits(struct alert_store *store, struct test_alert alert)
 static void collect_garbage(struct alert_store *store, struct wire_time now)
 {
     uint32_t cursor = 0;
-    alert_store_gc(store, ALERT_GC_REGULAR, now, &cursor, SIZE_MAX);
+    alert_store_gc(store, ALERT_GC_REGULAR, now, &cursor, /*slots_max=*/SIZE_MAX);
 }
 
 static void limit_applies_per_alertname(void **state)
@@ -60,7 +60,8 @@ static void limit_applies_per_alertname(void **state)
     alert_store_free(store);
 }
 
-/* Three alerts end at 100 s, 200 s and 300 s. Each of them takes its turn as the first to end. */
+/* Three alerts end at 100 s, 200 s and 300 s. Each of them takes its turn as the first to end. At
+ * each of these times, exactly one new alert is admitted. */
 static void only_resolved_alerts_are_replaced(void **state)
 {
     (void)state;
@@ -89,6 +90,8 @@ static void only_resolved_alerts_are_replaced(void **state)
     }
 }
 
+/* Two alerts fill the limit. Re-sends move the end of the first from 100 s to 300 s, and that of
+ * the second from 200 s to 150 s. A third alert is therefore admitted only at 150 s. */
 static void alert_counts_until_its_latest_end(void **state)
 {
     (void)state;
@@ -109,6 +112,8 @@ static void alert_counts_until_its_latest_end(void **state)
     alert_store_free(store);
 }
 
+/* The limit is three. Instance 2 expires and fires again but takes only one place, so instance 3
+ * fits and instance 4 does not. Garbage collection frees the places of ended alerts. */
 static void refiring_alert_counts_once_and_collected_alert_not(void **state)
 {
     (void)state;

@@ -32,6 +32,8 @@ static struct labels parse_labels(struct arena *arena, struct str text)
     return labels_normalize(pairs, count);
 }
 
+/* Returns the ranked label names as "affected | other | scrape": the labels that say what is
+ * affected, the remaining ones, and those that describe only the scrape. */
 static struct str ranking_text(struct arena *arena, struct labels labels)
 {
     const struct ranked_labels ranked = naming_rank_labels(arena, labels);
@@ -45,6 +47,8 @@ static struct str ranking_text(struct arena *arena, struct labels labels)
     return str_trim(arena_str_take(arena, &text));
 }
 
+/* Each case in the file has three lines: the labels, the expected name of the alert (such as
+ * "DiskFull on db1:9100"), and the expected ranking of its labels. */
 static void each_case_has_its_name_and_ranking(void **state)
 {
     (void)state;

@@ -207,6 +207,8 @@ static void start_must_have_a_four_digit_year_in_its_time_zone(void **state)
     }
 }
 
+/* API clients can only parse years of four digits. The second end is in the year 9999 in its time
+ * zone, but is rejected because it is in the year 10000 in UTC. */
 static void end_must_have_a_four_digit_year(void **state)
 {
     (void)state;
@@ -434,7 +436,8 @@ static void reports_record_has_the_documented_bytes(void **state)
 }
 
 /* Earlier versions wrote two local times, and three times for a resolution. The state 1 stood for a
- * resolution that no flush had tried to send. */
+ * resolution that no flush had tried to send. It is read as no resolution, and the state 2 as one
+ * that is owed. Values are zigzag varints, so each byte is twice the value. */
 static void record_of_an_earlier_version_is_read(void **state)
 {
     (void)state;
@@ -557,6 +560,8 @@ static void nanoseconds_must_be_less_than_a_second(void **state)
     assert_false(parses(buf_view(&encoded)));
 }
 
+/* The first byte is the kind of record. An unknown kind is no error, so that the rest of a file can
+ * be read. */
 static void kinds_of_other_format_versions_are_skipped(void **state)
 {
     (void)state;
@@ -659,6 +664,9 @@ static void empty_snapshot_is_a_header_and_a_checksum(void **state)
     assert_int_equal(records.n, 0);
 }
 
+/* A snapshot has the line "tocsin-alerts", a version byte, its records and a four-byte checksum. In
+ * order, the files are too short, have a wrong first line, a wrong checksum and a future
+ * version. */
 static void foreign_file_and_corrupt_snapshot_have_distinct_errors(void **state)
 {
     (void)state;

@@ -33,7 +33,8 @@ static struct wire_time at_s(int64_t s)
 
 /* ---- Properties of the merge ---- */
 
-/* The ranges are small, so that ties are frequent in every key of the order. */
+/* Returns a new set of random reports from up to `sources` senders. The ranges are small, so that
+ * reports often tie in the fields that a merge compares. */
 static struct alert_reports *random_set(struct rng *rng, uint64_t sources)
 {
     struct alert_reports *set = alert_reports_new();
@@ -51,7 +52,8 @@ static struct alert_reports *random_set(struct rng *rng, uint64_t sources)
             alert_report_set_no_data(&report, rng_below(rng, 2));
         if (alert_reports_accepts(set, &report))
             (void)alert_reports_apply(
-                &set, at_s(0), 0, &(struct alert_event){ .kind = ALERT_POSTED, .report = &report });
+                &set, at_s(0), /*started_at=*/0,
+                &(struct alert_event){ .kind = ALERT_POSTED, .report = &report });
     }
     return set;
 }
@@ -60,9 +62,9 @@ static struct alert_reports *random_set(struct rng *rng, uint64_t sources)
 static struct alert_reports *join(const struct alert_reports *a, const struct alert_reports *b)
 {
     struct alert_reports *set = alert_reports_new();
-    (void)alert_reports_apply(&set, at_s(0), 0,
+    (void)alert_reports_apply(&set, at_s(0), /*started_at=*/0,
                               &(struct alert_event){ .kind = ALERT_SHARED, .other = a });
-    (void)alert_reports_apply(&set, at_s(0), 0,
+    (void)alert_reports_apply(&set, at_s(0), /*started_at=*/0,
                               &(struct alert_event){ .kind = ALERT_SHARED, .other = b });
     return set;
 }
@@ -244,6 +246,7 @@ struct gap {
     int64_t from_s, until_s;
 };
 
+/* Tells the store that its alerts were restored from disk after the given downtime. */
 static void restart(struct alert_store *store, struct gap gap)
 {
     alert_store_restored(store, at_s(gap.from_s), at_s(gap.until_s));
@@ -258,12 +261,12 @@ static void suspend(struct alert_store *store, struct gap gap)
 static void collect_garbage(struct alert_store *store, struct wire_time now)
 {
     uint32_t cursor = 0;
-    (void)alert_store_gc(store, ALERT_GC_REGULAR, now, &cursor, SIZE_MAX);
+    (void)alert_store_gc(store, ALERT_GC_REGULAR, now, &cursor, /*slots_max=*/SIZE_MAX);
 }
 
 /* Posts another alert, and returns true if the alert under test may inhibit it. */
-static bool inhibits_posted(struct alert_store *store, const char *target_name,
-                            struct wire_time now)
+static bool may_inhibit_posted_target(struct alert_store *store, const char *target_name,
+                                      struct wire_time now)
 {
     const int64_t now_s = now.s - at_s(0).s;
     struct alert_spec spec =
@@ -293,6 +296,7 @@ static void copy_record(struct alert_store *to, struct wire_time now, enum alert
     buf_deinit(&message);
 }
 
+/* Gives the store `to` (local or peer) the alert of the other store, as gossip would. */
 static void share_with(struct alert_store *to, struct wire_time now)
 {
     copy_record(to, now, ALERT_FROM_PEER);
@@ -356,6 +360,8 @@ static void resolution_of_one_server_ends_the_report_of_the_other(void **state)
     assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_ORIGINAL);
 }
 
+/* A resolution from an API client ends the earlier reports of both Prometheus servers. It does not
+ * block a later report. */
 static void anonymous_resolution_ends_earlier_records_only(void **state)
 {
     (void)state;
@@ -375,17 +381,18 @@ static void alert_inhibits_only_while_latest_record_is_firing(void **state)
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 240));
     post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
 
-    assert_true(inhibits_posted(local, "Target", at_s(3)));
+    assert_true(may_inhibit_posted_target(local, "Target", at_s(3)));
 
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 10, .ends_s = 9));
-    assert_false(inhibits_posted(local, "Target", at_s(10)));
+    assert_false(may_inhibit_posted_target(local, "Target", at_s(10)));
 
     post(local, FIRING(.from = PROMETHEUS_B, .received_s = 20, .ends_s = 260));
-    assert_true(inhibits_posted(local, "Target", at_s(20)));
-    assert_false(inhibits_posted(local, "Target", at_s(260)));
+    assert_true(may_inhibit_posted_target(local, "Target", at_s(20)));
+    assert_false(may_inhibit_posted_target(local, "Target", at_s(260)));
 }
 
-/* A client posts a start in the future by mistake, and then corrects or resolves the alert. */
+/* A client posts a start in the future by mistake, and then corrects or resolves the alert. The
+ * peer must adopt the corrected end in both cases: 4000 s (still firing) and 12 s (resolved). */
 static void correction_supersedes_resent_future_start(void **state)
 {
     (void)state;
@@ -427,8 +434,9 @@ static void new_firing_supersedes_old_resolution_on_a_clock_that_is_behind(void 
     assert_int_equal(state_of(local, at_s(120)), ALERT_FIRING);
 }
 
-/* The end of the inhibiting alert may have been missed during the gap. Until its sender reports it
- * again, it inhibits only the alerts that were known before. */
+/* The gap is a restart or the loss of a peer, and ends at 30 s. The resolution of the inhibiting
+ * alert may have been missed in it. Until a report from after the gap arrives, the alert therefore
+ * inhibits only the targets that were known before. */
 static void report_from_before_a_gap_inhibits_only_known_incidents(void **state)
 {
     (void)state;
@@ -444,35 +452,36 @@ static void report_from_before_a_gap_inhibits_only_known_incidents(void **state)
 
         merge_from_peer(local, at_s(10), first);
 
-        assert_true(inhibits_posted(local, "known", at_s(11)));
+        assert_true(may_inhibit_posted_target(local, "known", at_s(11)));
 
         if (is_restart)
             restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
         else
             alert_store_sharing_ended(local, at_s(30), ALERT_PEER_LOST);
 
-        assert_true(inhibits_posted(local, "known", at_s(31)));
-        assert_false(inhibits_posted(local, "new", at_s(31)));
+        assert_true(may_inhibit_posted_target(local, "known", at_s(31)));
+        assert_false(may_inhibit_posted_target(local, "new", at_s(31)));
 
         merge_from_peer(local, at_s(31), also_old);
-        assert_false(inhibits_posted(local, "new", at_s(31)));
+        assert_false(may_inhibit_posted_target(local, "new", at_s(31)));
 
         merge_from_peer(local, at_s(32), renewed);
-        assert_true(inhibits_posted(local, "new", at_s(32)));
+        assert_true(may_inhibit_posted_target(local, "new", at_s(32)));
     }
 }
 
-/* A restarted Alertmanager lacks the inhibiting alert. It sends the resolution, and therefore also
- * notifies the next incident. */
+/* The inhibiting alert was last reported before a restart. It still inhibits the firing target
+ * "known", but not its resolution, which a restarted Alertmanager would send too. After a new
+ * report, it inhibits the resolution as well. */
 static void report_from_before_a_restart_does_not_inhibit_a_resolution(void **state)
 {
     (void)state;
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 10, .ends_s = 250));
 
-    assert_true(inhibits_posted(local, "known", at_s(11)));
+    assert_true(may_inhibit_posted_target(local, "known", at_s(11)));
 
     restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
-    assert_true(inhibits_posted(local, "known", at_s(31)));
+    assert_true(may_inhibit_posted_target(local, "known", at_s(31)));
 
     const struct label label = { STR("alertname"), STR("known") };
     struct alert_spec resolution = RESOLUTION(.from = PROMETHEUS_A, .received_s = 40, .ends_s = 39);
@@ -503,6 +512,7 @@ static void end_of_sharing_affects_only_copies(void **state)
         assert_int_equal(state_of(peer, at_s(10)),
                          why == ALERT_PEER_LOST ? ALERT_FIRING : ALERT_STALE);
 
+        /* On expiry, only the replica that heard the sender may send a resolved notification. */
         assert_int_equal(state_of(peer, at_s(240)), ALERT_RESOLVED);
         assert_int_equal(alert_store_classify_end(peer, alert_in(peer)), ALERT_END_FORGOTTEN);
         assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_ORIGINAL);
@@ -531,7 +541,8 @@ static void resolution_of_the_local_rule_ends_the_report_of_a_peer(void **state)
     assert_int_equal(state_of(local, at_s(5)), ALERT_RESOLVED);
 }
 
-/* Alertmanager keeps the stored start only if the two time ranges overlap. */
+/* Alertmanager keeps the stored start only if the two time ranges overlap. B's resolution covers
+ * 0 s to 20 s, so A's re-send keeps its start of 22 s. */
 static void renewal_after_a_repeated_end_keeps_its_own_start(void **state)
 {
     (void)state;
@@ -542,7 +553,8 @@ static void renewal_after_a_repeated_end_keeps_its_own_start(void **state)
     assert_time_equal(alert_in(local)->value->starts_at, at_s(22));
 }
 
-/* Prometheus would have sent the resolution to every Alertmanager. */
+/* A rule on the peer resolves the alert. That ends it here too, as Prometheus would have sent the
+ * resolution to every Alertmanager. The next report of the local rule makes it fire again. */
 static void resolution_of_a_peers_rule_ends_the_local_report(void **state)
 {
     (void)state;
@@ -554,7 +566,8 @@ static void resolution_of_a_peers_rule_ends_the_local_report(void **state)
     assert_int_equal(state_of(local, at_s(11)), ALERT_FIRING);
 }
 
-/* Evaluations are 10 s apart, and the margin is 2 s. */
+/* A resolution that Prometheus sent only to a peer does not end the local rule's alert at once. The
+ * rule has 22 s to report again: two evaluations, 10 s apart, and a margin of 2 s. */
 static void own_rule_outlasts_a_peers_resolution_for_two_evaluations(void **state)
 {
     (void)state;
@@ -565,8 +578,9 @@ static void own_rule_outlasts_a_peers_resolution_for_two_evaluations(void **stat
     assert_int_equal(state_of(local, at_s(5 + 22)), ALERT_RESOLVED);
 }
 
-/* The peer can still scrape the target. Its report counts for two evaluations and 2 s, unless it is
- * renewed. */
+/* The rule fires on both replicas, and then the local scrape fails. The peer's report keeps the
+ * alert firing for 22 s (two evaluations of 10 s and a margin of 2 s), unless it is renewed. The
+ * alert resolves at once when the peer loses its data too. */
 static void failed_scrape_ends_only_the_report_of_its_rule(void **state)
 {
     (void)state;
@@ -584,6 +598,8 @@ static void failed_scrape_ends_only_the_report_of_its_rule(void **state)
     assert_int_equal(state_of(local, at_s(70)), ALERT_RESOLVED);
 }
 
+/* Prometheus resolves the alert of a peer's rule. The local rule then loses its data, which alone
+ * would leave the peer's report firing. The alert must stay resolved. */
 static void failed_scrape_does_not_undo_a_real_resolution(void **state)
 {
     (void)state;
@@ -602,6 +618,9 @@ static void expired_alert_of_a_running_rule_is_resolved(void **state)
     assert_int_equal(state_of(local, at_s(100)), ALERT_RESOLVED);
 }
 
+/* The report dates from this replica's downtime, so its re-sends may have been missed. After it
+ * expires at 110 s, the alert is stale (neither firing nor resolved) for one more lifetime of
+ * 100 s. */
 static void report_of_a_peers_rule_from_before_the_start_becomes_stale(void **state)
 {
     (void)state;
@@ -643,7 +662,8 @@ static void resolution_after_suspension_is_dated_by_its_own_end(void **state)
 }
 
 /* A request without a start time waited in the socket. It may be older or newer than the resolution
- * that the peer has received. */
+ * that the peer has received. The alert therefore fires here and stays resolved on the peer, until
+ * a clearly later resolution arrives. */
 static void undated_request_after_suspension_fires_only_here(void **state)
 {
     (void)state;
@@ -680,8 +700,9 @@ static void rule_evaluation_after_suspension_overrides_resolution_of_peer(void *
     assert_int_equal(state_of(local, at_s(103)), ALERT_FIRING);
 }
 
-/* The lifetime is 99 s. Only a newer resolution with a plausible time ends the stale period
- * early. */
+/* A report from before a restart expires at 100 s. The alert is then stale (neither firing nor
+ * resolved) for the report's lifetime of 99 s, and does not inhibit. Only a newer resolution with a
+ * plausible time ends that period early. */
 static void expired_copy_is_stale_for_a_lifetime(void **state)
 {
     (void)state;
@@ -691,7 +712,7 @@ static void expired_copy_is_stale_for_a_lifetime(void **state)
     assert_int_equal(state_of(local, at_s(100)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(198)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(199)), ALERT_RESOLVED);
-    assert_false(inhibits_posted(local, "Target", at_s(100)));
+    assert_false(may_inhibit_posted_target(local, "Target", at_s(100)));
 
     collect_garbage(local, at_s(150));
 
@@ -702,6 +723,7 @@ static void expired_copy_is_stale_for_a_lifetime(void **state)
 
     assert_int_equal(state_of(local, delayed.updated_at), ALERT_STALE);
 
+    /* This resolution is older than the firing report. */
     merge_from_peer(local, at_s(150), RULE_RESOLUTION(.received_s = 0, .ends_s = 0));
     assert_int_equal(state_of(local, at_s(150)), ALERT_STALE);
 
@@ -729,7 +751,9 @@ static void rule_resolution_stays_when_the_clock_is_set_back(void **state)
     assert_int_equal(state_of(local, at_s(100)), ALERT_RESOLVED);
 }
 
-/* The firing report expires at 100 s, and is then stale for its lifetime of 98 s. */
+/* A report that the rule is pending (within its `for` duration) never changes the state. It creates
+ * no alert. A firing from before the restart still expires at 100 s, is stale for its lifetime of
+ * 98 s, and then resolves. */
 static void pending_rule_neither_fires_nor_resolves(void **state)
 {
     (void)state;
@@ -766,18 +790,18 @@ static void restored_alert_stops_inhibiting_when_its_rule_is_gone(void **state)
     rule_groups = rule_groups_new(local, /*shard=*/0);
     load_from_disk(local, at_s(2), RULE_FIRING(.received_s = 2, .ends_s = 242));
 
-    assert_true(inhibits_posted(local, "Target", at_s(3)));
+    assert_true(may_inhibit_posted_target(local, "Target", at_s(3)));
 
     restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
-    assert_true(inhibits_posted(local, "Target", at_s(31)));
+    assert_true(may_inhibit_posted_target(local, "Target", at_s(31)));
 
     (void)rule_groups_record(rule_groups, at_s(40), &(struct alert_publication){ .fresh = true });
     rule_groups_review(rule_groups, at_s(41), alert_in(local));
 
-    assert_false(inhibits_posted(local, "Target", at_s(41)));
+    assert_false(may_inhibit_posted_target(local, "Target", at_s(41)));
 
     post(local, RULE_FIRING(.received_s = 50, .ends_s = 290));
-    assert_true(inhibits_posted(local, "Target", at_s(51)));
+    assert_true(may_inhibit_posted_target(local, "Target", at_s(51)));
 }
 
 /* Reports that a peer has logged a resolved notification. Returns true if that ends the alert. */
@@ -788,7 +812,8 @@ static bool is_ended_by_peer_notification(struct alert_store *store, struct wire
 }
 
 /* A peer's resolved notification ends the alert only if this replica can have missed the resolution
- * since the last report. */
+ * since the last report. That is so after the peer stops sharing alerts at 20 s, and until the
+ * local rule reports again at 30 s. */
 static void end_of_sharing_can_hide_the_resolution_from_a_peers_rule(void **state)
 {
     (void)state;
@@ -822,7 +847,7 @@ static void late_renewal_from_a_lost_peer_does_not_undo_a_resolution(void **stat
     assert_int_equal(state_of(local, at_s(32)), ALERT_RESOLVED);
 }
 
-/* The second source reports a later start. */
+/* A reports the default start of 0 s, and B a start of 50 s. The alert keeps the earlier one. */
 static void start_time_stays_while_sources_change(void **state)
 {
     (void)state;
@@ -968,7 +993,7 @@ static void renewal_is_saved_half_a_lifetime_before_the_saved_end(void **state)
     assert_save_due(local, at_s(120));
     expect_saved_at_once(FIRING(.from = PROMETHEUS_A, .received_s = 120, .ends_s = 360));
 
-    /* A long lifetime does not allow a long lag. */
+    /* Even with a long lifetime, the save of a re-send is deferred by at most 240 s. */
     expect_saved_at_once(FIRING(.from = PROMETHEUS_A, .received_s = 121, .ends_s = 9000));
 
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 122, .ends_s = 9001));
@@ -1008,7 +1033,9 @@ static void new_content_is_used_at_once_and_saved_later(void **state)
     expect_saved_at_once(FIRING(.from = PROMETHEUS_A, .received_s = 300, .ends_s = 3610));
 }
 
-/* Replicas compare this hash. It becomes 0 a minute after the alert has ended. */
+/* Replicas compare this hash to find alerts on which they differ. A re-send leaves it unchanged,
+ * but the expiry at 300 s and a new source change it. It becomes 0 a minute after the alert has
+ * ended. */
 static void hash_ignores_renewals_but_not_state_or_sources(void **state)
 {
     (void)state;
@@ -1025,7 +1052,9 @@ static void hash_ignores_renewals_but_not_state_or_sources(void **state)
     assert_int_not_equal(alert_reports_hash(alert_in(local)->reports, at_s(71)), hash);
 }
 
-/* If the resolution were dropped, the long report of A would make the alert fire again. */
+/* Each post discards the reports that are no longer needed. D's post must keep B's resolution, or
+ * A's report would fire and inhibit again until 9000 s. At 10000 s, all old reports have expired,
+ * and only the new one remains. */
 static void resolution_is_kept_while_it_contradicts_a_source(void **state)
 {
     (void)state;
@@ -1034,7 +1063,7 @@ static void resolution_is_kept_while_it_contradicts_a_source(void **state)
     post(local, RESOLUTION(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 2));
     post(local, FIRING(.from = PROMETHEUS_D, .received_s = 4000, .ends_s = 4010));
 
-    assert_false(inhibits_posted(local, "Target", at_s(5000)));
+    assert_false(may_inhibit_posted_target(local, "Target", at_s(5000)));
 
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 10000, .ends_s = 20000));
     assert_int_equal(alert_in(local)->reports->n, 1);
@@ -1085,7 +1114,8 @@ static void later_firing_on_a_peer_does_not_count_as_received(void **state)
     assert_false(alert_store_was_received(local, alert_in(local)));
 }
 
-/* An API client's resolution is final. It must be kept while A's long report could still fire. */
+/* An API client's resolution is final. It must be kept while A's long report could still fire. B's
+ * post at 1000 s gives the store an occasion to discard old reports. */
 static void final_resolution_outlasts_the_report_that_it_ends(void **state)
 {
     (void)state;
@@ -1096,7 +1126,9 @@ static void final_resolution_outlasts_the_report_that_it_ends(void **state)
     assert_int_equal(state_of(local, at_s(1000)), ALERT_RESOLVED);
 }
 
-/* The local rule has 22 s to report again: two evaluations, 10 s apart, and a margin of 2 s. */
+/* The local rule fires, while Prometheus servers send resolutions only to a peer. The alert ends
+ * 22 s after the latest of them, which gives the rule two evaluations of 10 s and a margin of 2 s
+ * to report again. */
 static void latest_resolution_dates_the_expiry_of_a_standing_rule(void **state)
 {
     (void)state;
@@ -1112,6 +1144,8 @@ static void latest_resolution_dates_the_expiry_of_a_standing_rule(void **state)
     assert_int_equal(alert_in(local)->ends_at.s, at_s(15 + 22).s);
 }
 
+/* All reports reach the local replica through the peer. The client's firing at 2 s wins over the
+ * resolution at 1 s, but not over the one at 3 s. */
 static void copy_fires_only_if_it_is_newer_than_every_resolution(void **state)
 {
     (void)state;
@@ -1132,9 +1166,10 @@ static void copy_fires_only_if_it_is_newer_than_every_resolution(void **state)
 
 enum { ROUTE = 7 };
 
-/* Records a finding of a flush of the route. */
-static void record_finding(struct alert_store *store, enum alert_event_kind kind,
-                           struct wire_time now)
+/* Applies an event that a flush of ROUTE reports, such as the start of an escalation. A
+ * postponement concerns step 1. */
+static void record_flush_event(struct alert_store *store, enum alert_event_kind kind,
+                               struct wire_time now)
 {
     const struct alert_event event = {
         .kind = kind, .route = ROUTE, .time = wire_time_to_ms(now), .step = 1
@@ -1144,11 +1179,12 @@ static void record_finding(struct alert_store *store, enum alert_event_kind kind
 
 static void flush(struct alert_store *store, struct wire_time now)
 {
-    record_finding(store, ALERT_FLUSHED, now);
+    record_flush_event(store, ALERT_FLUSHED, now);
 }
 
-/* An acknowledgement applies to the current incident if it was given at such a time. */
-static bool incident_includes(struct alert_store *store, struct wire_time time)
+/* Returns true if an acknowledgement given at `time` would apply, because the alert's current
+ * incident had begun by then. */
+static bool acknowledgement_applies(struct alert_store *store, struct wire_time time)
 {
     return alert_in(store)->began_at <= wire_time_to_ms(time);
 }
@@ -1166,7 +1202,7 @@ static void fail_to_deliver_resolution_at_20s(struct alert_store *store)
     post(store, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
     post(store, RESOLUTION(.from = PROMETHEUS_A, .received_s = 10, .ends_s = 10));
     flush(store, at_s(20));
-    record_finding(store, ALERT_END_OWED, at_s(20));
+    record_flush_event(store, ALERT_END_OWED, at_s(20));
 }
 
 /* A flush starts the alert's escalation. The peers must learn of that, by a broadcast or by
@@ -1178,7 +1214,7 @@ static void finding_is_broadcast_and_changes_the_hash(void **state)
     save(local, at_s(0));
     const uint64_t hash = alert_reports_hash(alert_in(local)->reports, at_s(5));
 
-    record_finding(local, ALERT_STEPS_STARTED, at_s(5));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(5));
 
     assert_int_equal(alert_in(local)->save_at, wire_time_to_ms(at_s(5)));
     assert_true(save(local, at_s(5)).broadcast);
@@ -1197,14 +1233,16 @@ static void peer_that_missed_the_end_learns_of_the_new_incident(void **state)
     share_with(local, at_s(41));
     share_with(peer, at_s(41));
 
-    assert_false(incident_includes(local, at_s(5)));
-    assert_false(incident_includes(peer, at_s(5)));
-    assert_true(incident_includes(local, at_s(35)));
-    assert_true(incident_includes(peer, at_s(35)));
+    assert_false(acknowledgement_applies(local, at_s(5)));
+    assert_false(acknowledgement_applies(peer, at_s(5)));
+    assert_true(acknowledgement_applies(local, at_s(35)));
+    assert_true(acknowledgement_applies(peer, at_s(35)));
     assert_int_equal(route_state(peer)->reopened_at, wire_time_to_ms(at_s(30)));
 }
 
-/* The firing was posted here, so the later resolution on the peer does not cancel it. */
+/* The alert fires again after a resolution that could not be delivered. The firing was posted here,
+ * so the later resolution on the peer does not cancel it. It is a new incident, to which an
+ * acknowledgement from 5 s does not apply. */
 static void standing_report_begins_a_new_incident(void **state)
 {
     (void)state;
@@ -1215,9 +1253,11 @@ static void standing_report_begins_a_new_incident(void **state)
 
     flush(local, at_s(40));
 
-    assert_false(incident_includes(local, at_s(5)));
+    assert_false(acknowledgement_applies(local, at_s(5)));
 }
 
+/* After a resolved notification has failed, even a re-send with the old start time must be notified
+ * as a new incident. The route records that in reopened_at. */
 static void renewal_after_an_undelivered_resolution_is_a_new_incident(void **state)
 {
     (void)state;
@@ -1230,7 +1270,8 @@ static void renewal_after_an_undelivered_resolution_is_a_new_incident(void **sta
     assert_int_not_equal(route_state(local)->reopened_at, 0);
 }
 
-/* A repeats its resolution, although B has reported the alert since that end. */
+/* A re-sends a resolution that ended at 48 s, although B has fired since 50 s. The flush at 70 s
+ * must not take that for a recovery, so the incident still dates from 50 s after B's re-send. */
 static void repeated_end_leaves_the_incident_open(void **state)
 {
     (void)state;
@@ -1246,12 +1287,14 @@ static void repeated_end_leaves_the_incident_open(void **state)
     assert_int_equal(alert_in(local)->began_at, wire_time_to_ms(at_s(50)));
 }
 
+/* A re-sends its old resolution while B's newer report is valid. That is no recovery, so the
+ * escalation (`steps`) continues until B's report expires at 240 s. */
 static void repeated_end_closes_the_incident_when_the_other_report_expires(void **state)
 {
     (void)state;
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 1));
     post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
-    record_finding(local, ALERT_STEPS_STARTED, at_s(10));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 60, .ends_s = 1));
 
     flush(local, at_s(239));
@@ -1261,24 +1304,28 @@ static void repeated_end_closes_the_incident_when_the_other_report_expires(void 
     assert_false(alert_period_is_open(route_state(local)->steps));
 }
 
+/* A's second resolution has a new end, after B's report. It is a real recovery, so the next flush
+ * stops the escalation (`steps`). */
 static void new_end_closes_the_incident_while_the_other_report_is_unexpired(void **state)
 {
     (void)state;
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 1));
     post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
-    record_finding(local, ALERT_STEPS_STARTED, at_s(10));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 60, .ends_s = 60));
 
     flush(local, at_s(70));
     assert_false(alert_period_is_open(route_state(local)->steps));
 }
 
+/* The client's resolution has the same old end as A's. From Prometheus, it would be a mere re-send.
+ * From an API client it is deliberate, so the next flush stops the escalation (`steps`). */
 static void backdated_end_from_a_client_closes_the_incident(void **state)
 {
     (void)state;
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 1));
     post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
-    record_finding(local, ALERT_STEPS_STARTED, at_s(10));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
     post(local, RESOLUTION(.from = API_CLIENT, .received_s = 60, .ends_s = 1));
 
     flush(local, at_s(70));
@@ -1290,7 +1337,7 @@ static void backdated_resolution_ends_the_steps(void **state)
 {
     (void)state;
     start_firing(local, PROMETHEUS_A, at_s(0));
-    record_finding(local, ALERT_STEPS_STARTED, at_s(30));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(30));
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 40, .ends_s = 20));
 
     flush(local, at_s(50));
@@ -1298,16 +1345,19 @@ static void backdated_resolution_ends_the_steps(void **state)
     assert_false(alert_period_is_open(route_state(local)->steps));
 }
 
+/* A failed resolved notification is owed to the receiver. A later delivery settles it, so that
+ * nothing is left to send. */
 static void delivered_resolution_is_no_longer_owed(void **state)
 {
     (void)state;
     fail_to_deliver_resolution_at_20s(local);
-    record_finding(local, ALERT_END_DELIVERED, at_s(250));
+    record_flush_event(local, ALERT_END_DELIVERED, at_s(250));
 
     assert_int_equal(route_state(local)->resolution.state, ALERT_RESOLUTION_SETTLED);
 }
 
-/* The report expired only because the replica was down. */
+/* The report expired only because the replica was down. The firing at 210 s thus continues the
+ * incident, and an acknowledgement from 5 s still applies. */
 static void expiry_across_a_restart_continues_the_incident(void **state)
 {
     (void)state;
@@ -1318,7 +1368,7 @@ static void expiry_across_a_restart_continues_the_incident(void **state)
 
     flush(local, at_s(220));
 
-    assert_true(incident_includes(local, at_s(5)));
+    assert_true(acknowledgement_applies(local, at_s(5)));
 }
 
 /* After a restart, the rule waits out its `for` duration again, and the alert expires meanwhile.
@@ -1336,10 +1386,12 @@ static void expiry_while_pending_after_a_restart_continues(void **state)
 
     flush(local, at_s(160));
 
-    assert_true(incident_includes(local, at_s(5)));
+    assert_true(acknowledgement_applies(local, at_s(5)));
 }
 
-/* There is no restart here, so Alertmanager would have resolved the alert at the flush at 110 s. */
+/* The rule stops reporting, and its alert expires at 100 s. There is no restart, so the flush at
+ * 110 s resolves it, as in Alertmanager. An acknowledgement from 5 s does not apply to the next
+ * firing. */
 static void expiry_of_a_failing_rule_ends_the_incident_at_a_flush(void **state)
 {
     (void)state;
@@ -1349,7 +1401,7 @@ static void expiry_of_a_failing_rule_ends_the_incident_at_a_flush(void **state)
 
     flush(local, at_s(130));
 
-    assert_false(incident_includes(local, at_s(5)));
+    assert_false(acknowledgement_applies(local, at_s(5)));
 }
 
 /* An alert that came only from a peer stops firing here (is withdrawn) when their configurations
@@ -1368,9 +1420,11 @@ static void withdrawn_report_is_not_an_end_before_it_expires(void **state)
     start_firing(local, PROMETHEUS_B, at_s(30));
     flush(local, at_s(40));
 
-    assert_true(incident_includes(local, at_s(5)));
+    assert_true(acknowledgement_applies(local, at_s(5)));
 }
 
+/* The alert expires, is flushed and is garbage collected. It returns with the same start time of
+ * 0 s, but is a new incident, so an acknowledgement from 5 s does not apply. */
 static void end_by_expiry_is_remembered_after_collection(void **state)
 {
     (void)state;
@@ -1380,11 +1434,12 @@ static void end_by_expiry_is_remembered_after_collection(void **state)
 
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 130, .ends_s = 370));
 
-    assert_false(incident_includes(local, at_s(5)));
+    assert_false(acknowledgement_applies(local, at_s(5)));
 }
 
 /* The peer last ran at 10 s. A replica that has been running since then without the alert knows
- * that the old incident is over, unless the new report has the old start time. */
+ * that the old incident is over, unless the new report has the old start time. The acknowledgement
+ * and the escalation last only if the incident continues. */
 static void returning_peer_does_not_revive_a_forgotten_incident(void **state)
 {
     (void)state;
@@ -1400,7 +1455,7 @@ static void returning_peer_does_not_revive_a_forgotten_incident(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         reset_stores();
         start_firing(peer, PROMETHEUS_A, at_s(0));
-        record_finding(peer, ALERT_STEPS_STARTED, at_s(10));
+        record_flush_event(peer, ALERT_STEPS_STARTED, at_s(10));
 
         struct alert_spec spec = FIRING(.from = PROMETHEUS_B, .received_s = 1000, .ends_s = 1240);
         spec.starts_at = at_s(cases[i].starts_s);
@@ -1409,7 +1464,7 @@ static void returning_peer_does_not_revive_a_forgotten_incident(void **state)
 
         share_with(local, at_s(1001));
 
-        assert_int_equal(incident_includes(local, at_s(5)), cases[i].continues);
+        assert_int_equal(acknowledgement_applies(local, at_s(5)), cases[i].continues);
         assert_int_equal(alert_period_is_open(route_state(local)->steps), cases[i].continues);
     }
 }
@@ -1423,7 +1478,7 @@ static void forgotten_incident_is_closed_if_the_peer_returns_first(void **state)
 
     start_firing(local, PROMETHEUS_B, at_s(1010));
 
-    assert_false(incident_includes(local, at_s(5)));
+    assert_false(acknowledgement_applies(local, at_s(5)));
 }
 
 /* This replica first hears of the alert at 1000 s, but it has fired on the peer all along. */
@@ -1433,10 +1488,12 @@ static void firing_copy_keeps_an_old_acknowledgement(void **state)
     post(peer, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 2000));
     share_with(local, at_s(1000));
 
-    assert_true(incident_includes(local, at_s(5)));
+    assert_true(acknowledgement_applies(local, at_s(5)));
 }
 
-/* Both replicas saw the alert end and return, but only a flush of the peer fell in between. */
+/* Both replicas saw the alert end and return, but only a flush of the peer fell in between. That
+ * flush closed the incident, so an old acknowledgement stops applying here once the peer shares its
+ * state. */
 static void finding_from_a_peer_takes_effect_without_a_new_report(void **state)
 {
     (void)state;
@@ -1447,22 +1504,23 @@ static void finding_from_a_peer_takes_effect_without_a_new_report(void **state)
 
     start_firing(local, PROMETHEUS_B, at_s(30));
 
-    assert_true(incident_includes(local, at_s(5)));
+    assert_true(acknowledgement_applies(local, at_s(5)));
 
     share_with(local, at_s(31));
-    assert_false(incident_includes(local, at_s(5)));
+    assert_false(acknowledgement_applies(local, at_s(5)));
 }
 
-/* An escalation step that was postponed is forgotten when a flush finds the alert ended. */
+/* An escalation step that was postponed is forgotten when a flush finds the alert ended. A
+ * postponement that is reported after that is ignored. */
 static void end_cancels_a_postponement(void **state)
 {
     (void)state;
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 100));
-    record_finding(local, ALERT_STEPS_STARTED, at_s(10));
-    record_finding(local, ALERT_STEP_POSTPONED, at_s(20));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
+    record_flush_event(local, ALERT_STEP_POSTPONED, at_s(20));
     flush(local, at_s(110));
 
-    record_finding(local, ALERT_STEP_POSTPONED, at_s(111));
+    record_flush_event(local, ALERT_STEP_POSTPONED, at_s(111));
 
     assert_int_equal(route_state(local)->postponed_step, 0);
 }
@@ -1474,11 +1532,13 @@ static void ordinary_incident_needs_no_state_for_its_route(void **state)
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 100));
     flush(local, at_s(110));
 
-    record_finding(local, ALERT_END_DELIVERED, at_s(111));
+    record_flush_event(local, ALERT_END_DELIVERED, at_s(111));
 
     assert_int_equal(alert_in(local)->reports->incident.routes_count, 0);
 }
 
+/* The second flush finds the alert resolved, as the first did. A save_at of 0 means that no write
+ * to disk is scheduled. */
 static void flush_that_finds_nothing_new_leaves_nothing_to_save(void **state)
 {
     (void)state;
@@ -1490,7 +1550,9 @@ static void flush_that_finds_nothing_new_leaves_nothing_to_save(void **state)
     assert_int_equal(alert_in(local)->save_at, 0);
 }
 
-/* The second store replays the journal of the first, and must come to the same result. */
+/* An orphan is an alert that came only from a peer that is now lost. This one expires at 100 s, so
+ * the local firing at 120 s is a new incident without the old acknowledgement. The store `peer`
+ * stands for a restarted process that replays both journal records, and must agree. */
 static void firing_after_a_forgotten_orphan_is_a_new_incident(void **state)
 {
     (void)state;
@@ -1500,12 +1562,15 @@ static void firing_after_a_forgotten_orphan_is_a_new_incident(void **state)
     copy_record(peer, at_s(200), ALERT_FROM_DISK);
 
     start_firing(local, PROMETHEUS_B, at_s(120));
-    assert_false(incident_includes(local, at_s(5)));
+    assert_false(acknowledgement_applies(local, at_s(5)));
 
     copy_record(peer, at_s(200), ALERT_FROM_DISK);
-    assert_false(incident_includes(peer, at_s(5)));
+    assert_false(acknowledgement_applies(peer, at_s(5)));
 }
 
+/* The alert came only from a peer, and expires here while that peer is unreachable. The peer
+ * returns with the alert still firing. The old acknowledgement then applies, and the alert is an
+ * ordinary copy again, whose resolution may be notified. */
 static void expiry_of_an_orphan_does_not_close_the_incident_of_the_peer(void **state)
 {
     (void)state;
@@ -1516,10 +1581,12 @@ static void expiry_of_an_orphan_does_not_close_the_incident_of_the_peer(void **s
     merge_from_peer(local, at_s(120),
                     FIRING(.from = PROMETHEUS_A, .received_s = 120, .ends_s = 220));
 
-    assert_true(incident_includes(local, at_s(5)));
+    assert_true(acknowledgement_applies(local, at_s(5)));
     assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_COPY);
 }
 
+/* After a restart, the peer that supplied the alert may no longer share it. The alert fires until
+ * it expires, and is then forgotten without a resolved notification. */
 static void copy_from_a_peer_is_an_orphan_after_a_restart(void **state)
 {
     (void)state;
@@ -1531,6 +1598,8 @@ static void copy_from_a_peer_is_an_orphan_after_a_restart(void **state)
     assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_FORGOTTEN);
 }
 
+/* The peer's alert expired while this process was frozen and could receive no re-sends. It is
+ * forgotten without a resolved notification. */
 static void copy_from_a_peer_is_an_orphan_after_a_suspension(void **state)
 {
     (void)state;
@@ -1540,7 +1609,9 @@ static void copy_from_a_peer_is_an_orphan_after_a_suspension(void **state)
     assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_FORGOTTEN);
 }
 
-/* The rules of all replicas count as senders to each. */
+/* An alert from a lost peer is usually forgotten without a resolved notification. The rules of all
+ * replicas count as senders to each, however, so the end of this alert may be notified
+ * (ALERT_END_COPY). */
 static void report_of_a_lost_peers_rule_is_no_orphan(void **state)
 {
     (void)state;
@@ -1550,22 +1621,22 @@ static void report_of_a_lost_peers_rule_is_no_orphan(void **state)
     assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_COPY);
 }
 
-/* The resolved notification of the flush at 20 s fails after a new incident has begun to
- * escalate. */
+/* The resolved notification of the flush at 20 s fails after a new incident has begun to escalate.
+ * The new incident must keep its acknowledgement and its escalation (`steps`). */
 static void late_failure_of_a_resolution_spares_the_next_incident(void **state)
 {
     (void)state;
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 10));
     flush(local, at_s(20));
     start_firing(local, PROMETHEUS_B, at_s(30));
-    record_finding(local, ALERT_STEPS_STARTED, at_s(40));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(40));
     const struct alert_event failed = { .kind = ALERT_END_OWED,
                                         .route = ROUTE,
                                         .time = wire_time_to_ms(at_s(20)) };
 
     (void)alert_store_apply(local, at_s(50), alert_in(local), &failed);
 
-    assert_true(incident_includes(local, at_s(35)));
+    assert_true(acknowledgement_applies(local, at_s(35)));
     assert_true(alert_period_is_open(route_state(local)->steps));
 }
 
@@ -1599,6 +1670,8 @@ static void new_replica_adopts_the_stale_period_of_its_peer(void **state)
     assert_int_equal(state_of(local, at_s(540)), ALERT_RESOLVED);
 }
 
+/* After it expires, a report from before a restart is stale (neither firing nor resolved) for one
+ * lifetime. The lifetime of 4000 s is capped at 300 s here. */
 static void copy_is_stale_for_at_most_five_minutes(void **state)
 {
     (void)state;
@@ -1609,6 +1682,8 @@ static void copy_is_stale_for_at_most_five_minutes(void **state)
     assert_int_equal(state_of(local, at_s(4300)), ALERT_RESOLVED);
 }
 
+/* The report from before the restart expires at 100 s, and is stale for one more lifetime of 100 s.
+ * Freezing the process in that period does not delay the resolution at 200 s. */
 static void suspension_does_not_extend_the_stale_period(void **state)
 {
     (void)state;
@@ -1654,8 +1729,9 @@ static void later_logged_resolution_ends_a_restored_alert(void **state)
     assert_int_equal(state_of(local, at_s(32)), ALERT_RESOLVED);
 }
 
-/* A delivery takes at most 10 s here. One that ends at 25 s may have begun before the new
- * firing. */
+/* The alert resolves at 10 s and fires again at 20 s. A delivery takes at most 10 s here, so a
+ * resolved notification that a peer logs at 25 s may concern the old firing. One at 35 s must
+ * concern the new firing, and ends it. */
 static void slow_delivery_of_the_previous_resolution_ends_nothing(void **state)
 {
     (void)state;
@@ -1668,7 +1744,9 @@ static void slow_delivery_of_the_previous_resolution_ends_nothing(void **state)
     assert_true(is_ended_by_peer_notification(local, at_s(35)));
 }
 
-/* The second store loads the snapshot of the first, and then an older record. */
+/* The store `peer` stands for a restarted process. It loads a snapshot in which the alert is stale
+ * until 220 s (its end plus its lifetime of 100 s). An older journal record must not shorten
+ * that. */
 static void older_journal_record_keeps_the_stale_period_of_the_snapshot(void **state)
 {
     (void)state;
@@ -1698,13 +1776,15 @@ static void report_restored_from_the_future_is_not_new_input(void **state)
     assert_int_equal(state_of(local, at_s(31)), ALERT_RESOLVED);
 }
 
-/* The local clock jumps ahead to 900 s, and a flush records that time. */
+/* The local clock jumps ahead to 900 s, and a flush records that time. The peer, whose clock shows
+ * 20 s, rejects the alert. Once the local clock is corrected, the peer accepts it with its incident
+ * and escalation still open. */
 static void findings_from_the_future_are_shared_only_once_corrected(void **state)
 {
     (void)state;
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 240));
-    record_finding(local, ALERT_STEPS_STARTED, at_s(10));
-    record_finding(local, ALERT_END_OWED, at_s(900));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
+    record_flush_event(local, ALERT_END_OWED, at_s(900));
 
     share_with(peer, at_s(20));
 
@@ -1714,11 +1794,12 @@ static void findings_from_the_future_are_shared_only_once_corrected(void **state
     share_with(peer, at_s(20));
 
     assert_non_null(alert_in(peer));
-    assert_true(incident_includes(peer, at_s(5)));
+    assert_true(acknowledgement_applies(peer, at_s(5)));
     assert_true(alert_period_is_open(route_state(peer)->steps));
 }
 
-/* The resolution was received while the clock was ahead. It must not block a real new firing. */
+/* The resolution was received while the clock was ahead. It must not block a real new firing.
+ * Garbage collection has reduced it to a tombstone, which rejects older reports from peers. */
 static void tombstone_is_corrected_when_the_clock_is_set_back(void **state)
 {
     (void)state;
@@ -1765,7 +1846,9 @@ static void restored_alert_inhibits_a_target_that_only_a_peer_has(void **state)
     assert_true(alert_store_may_inhibit(local, alert_in(local), target, at_s(40)));
 }
 
-/* A peer's resolved notification ends only an alert for which this replica depends on its peers. */
+/* A peer's resolved notification ends only an alert for which this replica depends on its peers.
+ * Here the alert is posted locally, first by a rule and then by Prometheus, so the loss of a peer
+ * does not matter. */
 static void lost_peer_does_not_affect_own_reports(void **state)
 {
     (void)state;
@@ -1798,7 +1881,7 @@ static void withdrawn_report_of_a_rule_needs_a_renewal(void **state)
 {
     (void)state;
     merge_from_peer(local, at_s(10), RULE_FIRING(.received_s = 10, .ends_s = 250));
-    record_finding(local, ALERT_STEPS_STARTED, at_s(15));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(15));
 
     alert_store_sharing_ended(local, at_s(20), ALERT_PEER_DIFFERS);
 
@@ -1852,7 +1935,8 @@ static void end_outside_a_suspension_or_its_backlog_is_real(void **state)
     }
 }
 
-/* The local clock may be ahead, so the client's report may have been meant as firing. */
+/* The local clock may be ahead, so the client's report may have been meant as firing. It is
+ * ignored, and the restored alert, which expired at 20 s, stays stale instead of resolving. */
 static void expired_report_of_a_new_source_is_ignored_under_lag(void **state)
 {
     (void)state;
@@ -1878,6 +1962,8 @@ static void clock_lag_does_not_hide_a_real_resolution(void **state)
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 11, .ends_s = 11));
     assert_int_equal(state_of(local, at_s(11)), ALERT_RESOLVED);
 
+    /* A local rule uses the local clock, so its resolution counts even after the alert has
+     * expired. */
     post(local, RULE_FIRING(.received_s = 20, .ends_s = 100));
     restart(local, (struct gap){ .from_s = 30, .until_s = 40 });
     post(local, RULE_RESOLUTION(.received_s = 110, .ends_s = 110));
@@ -1885,7 +1971,8 @@ static void clock_lag_does_not_hide_a_real_resolution(void **state)
     assert_int_equal(state_of(local, at_s(110)), ALERT_RESOLVED);
 }
 
-/* The backlog consists of the requests that waited in sockets during a suspension. */
+/* The backlog consists of the requests that waited in sockets during a suspension. They are read
+ * almost at the same time, and each must still override the one before it. */
 static void backlog_keeps_the_order_of_a_clients_requests(void **state)
 {
     (void)state;
@@ -1902,7 +1989,8 @@ static void backlog_keeps_the_order_of_a_clients_requests(void **state)
     assert_int_equal(state_of(local, at_s(101)), ALERT_RESOLVED);
 }
 
-/* The request waited during the suspension, and its start is before the peer's resolution. */
+/* The request waited during the suspension, and its start is before the peer's resolution. The
+ * resolution therefore counts as newer, although the request was read later. */
 static void dated_client_request_in_a_backlog_loses_to_a_peer(void **state)
 {
     (void)state;
@@ -1932,7 +2020,8 @@ static void firing_that_starts_after_a_suspension_is_not_dated_back(void **state
 
 /* ---- Content and saving ---- */
 
-/* The peer's message has only the reports, without the labels, annotations and startsAt. */
+/* The peer's message has only the reports, without the labels, annotations and startsAt. The old
+ * firing has expired, so the stored alert takes the start of 50 s from the new report. */
 static void renewal_without_content_gives_a_new_firing_its_start(void **state)
 {
     (void)state;
@@ -2045,7 +2134,8 @@ static void repeated_reports_are_not_saved_at_once(void **state)
     assert_false(save(local, at_s(312)).with_content);
 }
 
-/* Content is saved within 240 s of its first change. */
+/* Content is saved within 240 s of its first change. The generator URL changes at 10 s and at 20 s,
+ * so the save at 250 s must include it. */
 static void content_that_keeps_changing_is_saved_in_time(void **state)
 {
     (void)state;
@@ -2091,6 +2181,8 @@ static void renewal_that_is_broadcast_has_its_new_content(void **state)
     assert_true(saved.with_content);
 }
 
+/* The content consists of the annotations and the generator URL. The two stores merge the same
+ * reports in opposite orders, and both must keep the newer URL. */
 static void newest_content_wins_in_any_order(void **state)
 {
     (void)state;
@@ -2112,8 +2204,8 @@ static void newest_content_wins_in_any_order(void **state)
     }
 }
 
-/* A's report stands, so the generator URL of B's resolution is not adopted. That of A's own
- * resolution is. */
+/* A has posted the alert here. B's resolution arrives through a peer and does not end it, so its
+ * generator URL is not adopted. A's own resolution ends the alert, and its URL is adopted. */
 static void resolution_from_a_peer_brings_content_if_it_ends_the_alert(void **state)
 {
     (void)state;
@@ -2131,7 +2223,9 @@ static void resolution_from_a_peer_brings_content_if_it_ends_the_alert(void **st
     assert_str(alert_in(local)->value->schema->generator_url, "new");
 }
 
-/* A client that omits the start of a resolution gets its end as the start. */
+/* A client that omits the start of a resolution gets its end as the start. The peer's copy of that
+ * resolution arrives first, with the real start of 0 s. The client's own request must not overwrite
+ * it. */
 static void resolution_keeps_the_start_if_a_peer_was_faster(void **state)
 {
     (void)state;
@@ -2163,6 +2257,8 @@ static void renewal_of_an_unknown_alert_does_not_block_its_content(void **state)
     assert_non_null(alert_in(local));
 }
 
+/* The local replica has seen one firing since 0 s. The peer saw the alert resolve and fire again at
+ * 50 s, so its later start replaces the local one. */
 static void new_incident_from_a_peer_replaces_the_start(void **state)
 {
     (void)state;
@@ -2219,24 +2315,28 @@ static void restored_alert_of_a_pending_rule_fires_and_inhibits(void **state)
     struct alert_spec pending = RULE_REPORT(.received_s = 35, .ends_s = 275);
     pending.pending = true;
     load_from_disk(local, at_s(30), RULE_FIRING(.received_s = 2, .ends_s = 242));
-    assert_true(inhibits_posted(local, "Target", at_s(3)));
+    assert_true(may_inhibit_posted_target(local, "Target", at_s(3)));
     restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
     start_rule_engine(RULE_GROUP, at_s(30));
     post(local, pending);
 
+    /* An evaluation of another group says nothing about this alert. */
     evaluate_without_alert(OTHER_RULE_GROUP, at_s(35));
 
-    assert_true(inhibits_posted(local, "Target", at_s(35)));
+    assert_true(may_inhibit_posted_target(local, "Target", at_s(35)));
 
+    /* The pending report from 35 s counts for 22 s: two evaluations of 10 s and a margin of 2 s. */
     evaluate_without_alert(RULE_GROUP, at_s(36));
     assert_int_equal(state_of(local, at_s(36)), ALERT_FIRING);
-    assert_true(inhibits_posted(local, "Target", at_s(36)));
+    assert_true(may_inhibit_posted_target(local, "Target", at_s(36)));
 
     evaluate_without_alert(RULE_GROUP, at_s(60));
     assert_int_equal(state_of(local, at_s(60)), ALERT_RESOLVED);
 }
 
-/* Its rule may have moved to another group, which has one lifetime to find the alert again. */
+/* The alert belongs to RULE_GROUP, which is no longer configured after the restart. Its rule may
+ * have moved to another group, so the alert is stale (neither firing nor resolved) for its lifetime
+ * of 240 s from the restart. */
 static void restored_alert_of_a_removed_group_is_stale_for_a_lifetime(void **state)
 {
     (void)state;
@@ -2251,6 +2351,8 @@ static void restored_alert_of_a_removed_group_is_stale_for_a_lifetime(void **sta
     assert_int_equal(state_of(local, at_s(30 + 240)), ALERT_RESOLVED);
 }
 
+/* The alert comes from RULE_GROUP on a peer. This replica has only another group, whose evaluations
+ * say nothing about the alert. */
 static void copy_from_a_group_that_only_a_peer_has_keeps_firing(void **state)
 {
     (void)state;
@@ -2262,7 +2364,9 @@ static void copy_from_a_group_that_only_a_peer_has_keeps_firing(void **state)
     assert_int_equal(state_of(local, at_s(60)), ALERT_FIRING);
 }
 
-/* That also holds if the rule engine restarts, as for an Alertmanager whose Prometheus restarts. */
+/* Evaluations that omit an alert end it only if it dates from before a restart of this process.
+ * This one does not, so it fires and inhibits until its last report expires at 300 s. That also
+ * holds if the rule engine restarts, as for an Alertmanager whose Prometheus restarts. */
 static void report_to_this_process_counts_until_it_expires(void **state)
 {
     (void)state;
@@ -2271,12 +2375,12 @@ static void report_to_this_process_counts_until_it_expires(void **state)
 
     evaluate_without_alert(RULE_GROUP, at_s(50));
 
-    assert_true(inhibits_posted(local, "Target", at_s(50)));
+    assert_true(may_inhibit_posted_target(local, "Target", at_s(50)));
 
     merge_from_peer(local, at_s(60), RULE_FIRING(.received_s = 60, .ends_s = 300));
     evaluate_without_alert(RULE_GROUP, at_s(100));
 
-    assert_true(inhibits_posted(local, "Target", at_s(100)));
+    assert_true(may_inhibit_posted_target(local, "Target", at_s(100)));
 
     rule_engine_run++;
     evaluate_without_alert(RULE_GROUP, at_s(110));
@@ -2286,8 +2390,9 @@ static void report_to_this_process_counts_until_it_expires(void **state)
     assert_int_equal(state_of(local, at_s(300)), ALERT_RESOLVED);
 }
 
-/* The peer has the same rule in a group with another ID. Only an evaluation of the local group
- * ends the copy. */
+/* The same rule is in OTHER_RULE_GROUP here and in RULE_GROUP on the peer, because a group's ID
+ * depends on its file. After a restart, the peer's group must not be taken for a removed one. The
+ * alert stops firing only when the local group is evaluated without it. */
 static void group_with_another_path_on_a_peer_is_not_removed(void **state)
 {
     (void)state;
@@ -2317,13 +2422,13 @@ static void alerts_of_other_senders_are_not_reviewed(void **state)
 
         load_from_disk(local, at_s(200), spec);
 
-        assert_true(inhibits_posted(local, "Target", at_s(1)));
+        assert_true(may_inhibit_posted_target(local, "Target", at_s(1)));
 
         restart(local, (struct gap){ .from_s = 10, .until_s = 200 });
         start_rule_engine(RULE_GROUP, at_s(200));
         evaluate_without_alert(RULE_GROUP, at_s(210));
 
-        assert_true(inhibits_posted(local, "Target", at_s(210)));
+        assert_true(may_inhibit_posted_target(local, "Target", at_s(210)));
     }
 }
 
@@ -2393,6 +2498,8 @@ static bool scan_finds_alert(struct wire_time now)
     return alert_store_next_due(local, wire_time_to_ms(now), &cursor) != NULL;
 }
 
+/* A periodic scan finds the restored alerts that must be checked against their rule. Each review
+ * schedules this alert for the next scan, until the rule reports it again at 40 s. */
 static void copy_stays_due_until_its_rule_reports_it(void **state)
 {
     (void)state;
@@ -2420,18 +2527,21 @@ static void restart_reload_and_new_rule_engine_make_all_alerts_due(void **state)
     restart(local, (struct gap){ .from_s = 0, .until_s = 1 });
     assert_true(scan_finds_alert(at_s(1)));
 
+    /* The first batch of a new rule engine arrives. */
     rule_groups = rule_groups_new(local, /*shard=*/0);
     rule_groups_record(rule_groups, at_s(2), &(struct alert_publication){ .group = RULE_GROUP });
     assert_true(scan_finds_alert(at_s(2)));
 
+    /* A batch without a group announces a reloaded configuration. */
     rule_groups_record(rule_groups, at_s(3), &(struct alert_publication){ .configured_count = 0 });
     assert_true(scan_finds_alert(at_s(3)));
 }
 
 /* ---- Missing data ---- */
 
-/* A rule whose series have vanished holds its alert for a grace period. The peer's ends last, at 15
- * + 1000 s. */
+/* A rule whose series have vanished holds its alert as stale (neither firing nor resolved) for a
+ * grace period of 1000 s. The local rule loses its data at 10 s and the peer's at 15 s, so the
+ * alert fires until 15 s and resolves at 1015 s. */
 static void alert_without_data_is_stale_until_the_last_grace_ends(void **state)
 {
     (void)state;
@@ -2444,7 +2554,7 @@ static void alert_without_data_is_stale_until_the_last_grace_ends(void **state)
 
     merge_from_peer(local, at_s(15),
                     RULE_LOST_DATA(.received_s = 15, .ends_s = 15, .grace_s = 1000));
-    assert_false(inhibits_posted(local, "Target", at_s(16)));
+    assert_false(may_inhibit_posted_target(local, "Target", at_s(16)));
 
     /* Neither a repetition nor the resolution of a Prometheus server changes the hold. */
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 20, .ends_s = 20));
@@ -2458,6 +2568,8 @@ static void alert_without_data_is_stale_until_the_last_grace_ends(void **state)
                      wire_time_to_ms(at_s(15)));
 }
 
+/* A rule loses its series and has no grace period, so the alert resolves at once. The time at which
+ * the data vanished is kept until the alert fires again. */
 static void end_without_data_or_grace_is_resolved_and_keeps_its_cause(void **state)
 {
     (void)state;
@@ -2510,6 +2622,8 @@ static void hold_from_a_clock_that_was_ahead_is_discarded(void **state)
     assert_int_equal(state_of(local, at_s(10)), ALERT_RESOLVED);
 }
 
+/* A rule whose series have vanished holds back the resolution for 300 s. An API client can resolve
+ * the alert before that. */
 static void client_resolution_ends_a_hold(void **state)
 {
     (void)state;
@@ -2519,7 +2633,9 @@ static void client_resolution_ends_a_hold(void **state)
     assert_int_equal(state_of(local, at_s(20)), ALERT_RESOLVED);
 }
 
-/* The local rule holds the alert for lack of data. The peer's rule repeats an older resolution. */
+/* The local rule holds the alert for lack of data. The peer's rule repeats an older resolution.
+ * That one ended at 10 s, before this firing started, so the alert stays stale instead of
+ * resolving. */
 static void recovery_of_an_earlier_firing_does_not_end_a_hold(void **state)
 {
     (void)state;
@@ -2558,6 +2674,8 @@ static void recovery_at_the_start_of_a_firing_does_not_end_its_hold(void **state
 
 /* ---- Exact boundaries ---- */
 
+/* The report is dated 10 s. It is ignored while it is 10.001 s ahead of the local clock, and
+ * accepted a millisecond later. */
 static void peer_report_may_be_ten_seconds_ahead(void **state)
 {
     (void)state;
@@ -2573,7 +2691,7 @@ static void clock_set_back_by_five_seconds_changes_no_report(void **state)
 {
     (void)state;
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 105, .ends_s = 345));
-    record_finding(local, ALERT_STEPS_STARTED, at_s(105));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(105));
 
     alert_store_clock_set_back(local, at_s(100));
     assert_time_equal(alert_in(local)->updated_at, at_s(105));
@@ -2598,7 +2716,7 @@ static void gaps_move_back_with_the_clock(void **state)
 
     /* A report from before a gap would not inhibit a new alert. */
     merge_from_peer(local, at_s(10), FIRING(.from = PROMETHEUS_A, .received_s = 10, .ends_s = 250));
-    assert_true(inhibits_posted(local, "Target", at_s(20)));
+    assert_true(may_inhibit_posted_target(local, "Target", at_s(20)));
     assert_false(is_ended_by_peer_notification(local, at_s(30)));
 }
 
@@ -2609,7 +2727,7 @@ static void report_at_the_instant_of_a_restart_is_new_input(void **state)
     (void)state;
     load_from_disk(local, at_s(30), FIRING(.from = PROMETHEUS_A, .received_s = 10, .ends_s = 250));
     restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
-    assert_false(inhibits_posted(local, "Target", at_s(30)));
+    assert_false(may_inhibit_posted_target(local, "Target", at_s(30)));
 
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 30, .ends_s = 270));
     assert_true(alert_store_was_received(local, alert_in(local)));
@@ -2630,7 +2748,9 @@ static void notification_at_the_instant_of_a_report_does_not_end_it(void **state
                                               /*timeout_ms=*/0));
 }
 
-/* The old incident closed at 10 s, so the new one begins a millisecond later. */
+/* The alert ended at 10 s, and its resolved notification failed. A firing that starts at exactly
+ * 10 s reopens the route, and the old resolution no longer needs to be sent. The new incident
+ * begins a millisecond after the old one closed. */
 static void firing_that_starts_at_the_undelivered_end_is_a_new_incident(void **state)
 {
     (void)state;
@@ -2709,7 +2829,8 @@ static void end_that_has_passed_on_the_slowest_clock_is_a_resolution(void **stat
     assert_non_null(alert_in(local));
 }
 
-/* The saved report ends at 240 s, so a renewal of that lifetime is due at 120 s. */
+/* The report on disk ends at 240 s, so a re-send must be saved by 120 s, when half of the lifetime
+ * is left. The save of a re-send at 118 s waits until then. One at 119 s is saved at once. */
 static void save_is_deferred_only_by_two_seconds_or_more(void **state)
 {
     (void)state;
@@ -2723,6 +2844,8 @@ static void save_is_deferred_only_by_two_seconds_or_more(void **state)
     assert_save_due(local, at_s(119));
 }
 
+/* A re-send is usually broadcast if the peers' copy has less than 45 s left. This one does not
+ * extend the end, so the peers do not need it. */
 static void repeated_report_is_not_broadcast_shortly_before_its_end(void **state)
 {
     (void)state;
@@ -2752,6 +2875,8 @@ static void new_source_from_a_peer_is_saved_at_once(void **state)
     assert_save_due(local, at_s(5));
 }
 
+/* Replicas compare hashes to find differences. The delivery of a resolved notification that had
+ * failed must change the hash, so that the peers learn of it. */
 static void hash_covers_the_state_of_a_resolution(void **state)
 {
     (void)state;
@@ -2759,7 +2884,7 @@ static void hash_covers_the_state_of_a_resolution(void **state)
     start_firing(local, PROMETHEUS_A, at_s(25));
     const uint64_t owed = alert_reports_hash(alert_in(local)->reports, at_s(30));
 
-    record_finding(local, ALERT_END_DELIVERED, at_s(30));
+    record_flush_event(local, ALERT_END_DELIVERED, at_s(30));
 
     assert_int_not_equal(alert_reports_hash(alert_in(local)->reports, at_s(30)), owed);
 }
@@ -2770,11 +2895,11 @@ static void steps_resume_at_the_instant_of_their_postponement(void **state)
 {
     (void)state;
     start_firing(local, PROMETHEUS_A, at_s(0));
-    record_finding(local, ALERT_STEPS_STARTED, at_s(10));
-    record_finding(local, ALERT_STEP_POSTPONED, at_s(20));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
+    record_flush_event(local, ALERT_STEP_POSTPONED, at_s(20));
     assert_int_equal(route_state(local)->postponed_step, 1);
 
-    record_finding(local, ALERT_STEPS_STARTED, at_s(20));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(20));
 
     assert_int_equal(route_state(local)->steps.began_at, wire_time_to_ms(at_s(20)) + 1);
 }

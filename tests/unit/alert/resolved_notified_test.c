@@ -32,7 +32,9 @@ static struct alert_store *new_store(void)
     return alert_store_new(&(struct alert_store_options){ 0 });
 }
 
-/* A marker records that a group has sent the resolved notification of an alert. */
+/* A marker records that a group has sent the resolved notification of an alert. It applies only to
+ * that group, and survives a re-send of the resolution. It does not apply once the alert has fired
+ * and resolved again. */
 static void marker_is_invalidated_by_a_new_incident(void **state)
 {
     (void)state;
@@ -79,6 +81,8 @@ static void markers_are_restored_in_any_order(void **state)
     alert_store_free(restarted);
 }
 
+/* A marker records that a group has sent the resolution of an alert. The first garbage collection
+ * frees the alert but keeps the marker. The second one drops the marker. */
 static void marker_outlives_its_alert_by_one_gc(void **state)
 {
     (void)state;

@@ -9,6 +9,8 @@
 
 #include <stdio.h>
 
+/* A schema holds what alerts can share: the names of their labels and annotations, and the
+ * generator URL. Label values are not part of it. */
 static void schema_depends_on_names_and_generator_url(void **state)
 {
     (void)state;
@@ -42,6 +44,8 @@ static void schema_depends_on_names_and_generator_url(void **state)
     alert_schema_table_deinit(&table);
 }
 
+/* One schema (a shared set of label names) stays in use while 5000 others are created and released.
+ * The table must free most of them by itself, and full sweeps leave only the one in use. */
 static void table_size_stays_proportional_to_live_schemas(void **state)
 {
     (void)state;
@@ -61,10 +65,10 @@ static void table_size_stays_proportional_to_live_schemas(void **state)
 
     assert_true(table.by_hash.count < 100);
 
-    alert_schema_table_sweep(&table, SIZE_MAX);
+    alert_schema_table_sweep(&table, /*buckets=*/SIZE_MAX);
 
     /* A removal may have moved entries behind the cursor. */
-    alert_schema_table_sweep(&table, SIZE_MAX);
+    alert_schema_table_sweep(&table, /*buckets=*/SIZE_MAX);
     assert_int_equal(table.by_hash.count, 1);
 
     struct alert_schema *again = alert_schema_get(&table, &kept_spec);
@@ -74,7 +78,8 @@ static void table_size_stays_proportional_to_live_schemas(void **state)
     alert_schema_table_deinit(&table);
 }
 
-/* Stores the first schema under the hash of the second to simulate a collision. */
+/* Stores the first schema under the hash of the second to simulate a collision. The second differs
+ * in one field in each case. Its lookup must neither return nor replace the first. */
 static void schemas_with_equal_hash_are_distinguished(void **state)
 {
     (void)state;
@@ -126,13 +131,13 @@ static void sweep_in_single_steps_visits_all_buckets(void **state)
 
     for (size_t i = 0; i < SCHEMAS; i++)
         alert_schema_release(schemas[i]);
-    alert_schema_table_sweep(&table, 0);
+    alert_schema_table_sweep(&table, /*buckets=*/0);
 
     assert_int_equal(table.by_hash.count, SCHEMAS);
 
     for (size_t i = 0; i < 8 * table.by_hash.capacity; i++) {
         const size_t before = table.by_hash.count;
-        alert_schema_table_sweep(&table, 1);
+        alert_schema_table_sweep(&table, /*buckets=*/1);
 
         assert_true(before - table.by_hash.count <= 1);
     }

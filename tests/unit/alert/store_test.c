@@ -104,7 +104,8 @@ static size_t recount_used_bytes(void)
 static void collect_garbage(struct wire_time now)
 {
     uint32_t cursor = 0;
-    const bool slots_remain = alert_store_gc(store, ALERT_GC_REGULAR, now, &cursor, SIZE_MAX);
+    const bool slots_remain = alert_store_gc(store, ALERT_GC_REGULAR, now, &cursor,
+                                             /*slots_max=*/SIZE_MAX);
     assert_false(slots_remain);
 }
 
@@ -193,6 +194,8 @@ static void ranges_that_do_not_overlap_replace(void **state)
     assert_int_equal(slot->value->starts_at.s, at_s(20).s);
 }
 
+/* A resolution that is posted here at 60 s must override a peer's firing that is dated 63 s. The
+ * store dates it after that firing. */
 static void direct_update_wins_despite_clock_skew(void **state)
 {
     (void)state;
@@ -205,6 +208,8 @@ static void direct_update_wins_despite_clock_skew(void **state)
     assert_true(wire_time_cmp(slot->updated_at, at_s(63)) > 0);
 }
 
+/* Among reports from peers, the one received last wins, even over one with a later end. If they
+ * were received at the same time, the later end wins. */
 static void peers_copies_win_by_updated_at_then_by_end(void **state)
 {
     (void)state;
@@ -255,6 +260,8 @@ static void referenced_alert_is_not_collected(void **state)
     assert_int_equal(alert_store_count(store), 0);
 }
 
+/* The alert is resolved at 10 s and then collected. The store remembers the resolution, so it
+ * ignores a peer's old firing report but accepts a new firing. */
 static void old_record_does_not_revive_collected_alert(void **state)
 {
     (void)state;
@@ -288,7 +295,8 @@ static void tombstones_take_an_eighth_of_the_budget(void **state)
         snprintf(name, sizeof name, "%d", i);
         post(ALERT(.name = name, .received_s = 0, .ends_s = 3000));
         post(ALERT(.name = name, .received_s = 10, .ends_s = 10));
-        alert_store_gc(store, ALERT_GC_EARLY, at_s(20), &(uint32_t){ 0 }, SIZE_MAX);
+        alert_store_gc(store, ALERT_GC_EARLY, at_s(20), /*cursor=*/&(uint32_t){ 0 },
+                       /*slots_max=*/SIZE_MAX);
     }
 
     assert_in_range(recount_used_bytes(), BUDGET_BYTES / 8 - 512, BUDGET_BYTES / 8);
@@ -376,6 +384,8 @@ static void alerts_expired_during_downtime_are_stale(void **state)
     }
 }
 
+/* The alert expires during a downtime from 100 s to 700 s, so it is stale and not resolved.
+ * ALERT_FIRES_AGAIN, instead of ALERT_NEW, shows that the collection has kept it. */
 static void stale_alert_is_not_collected_and_can_fire_again(void **state)
 {
     (void)state;
@@ -455,7 +465,8 @@ static bool is_found_by_label(const struct alert_slot *alert, struct str name)
     return false;
 }
 
-/* Fires and resolves alerts at random. */
+/* Fires and resolves alerts at random. The label index must then find each firing alert by both of
+ * its labels. */
 static void label_index_names_every_alert_through_churn(void **state)
 {
     (void)state;
@@ -549,6 +560,8 @@ static void backlog_resolution_and_restart_apply_in_any_order(void **state)
     }
 }
 
+/* A report that differs only in its end, and in whether that came from resolve_timeout, counts as a
+ * re-send. Both values are still stored. */
 static void timeout_flag_and_end_are_no_change(void **state)
 {
     (void)state;
@@ -564,6 +577,8 @@ static void timeout_flag_and_end_are_no_change(void **state)
     }
 }
 
+/* Each case alters one field of a re-send: the start, a time zone, the generator URL, or the
+ * number, name or value of the annotations. The store must report a change instead of a re-send. */
 static void any_other_difference_is_a_change(void **state)
 {
     (void)state;
@@ -686,6 +701,8 @@ static void notified_marker_lasts_until_the_second_gc(void **state)
     assert_false(alert_store_was_notified(store, slot, GROUP));
 }
 
+/* A marker of eight bytes records that a group has sent the alert's resolved notification. It is
+ * saved and loaded into a new store, where it applies until the alert fires with a new start. */
 static void restored_notified_marker_lasts_until_a_new_incident(void **state)
 {
     (void)state;
@@ -706,6 +723,8 @@ static void restored_notified_marker_lasts_until_a_new_incident(void **state)
     buf_deinit(&markers);
 }
 
+/* Two expired alerts occupy slots 0 and 1, and `slot` points to the second. They are collected one
+ * at a time. A third alert then reuses a free slot. */
 static void slot_indexes_are_dense_and_find_only_stored_slots(void **state)
 {
     (void)state;
@@ -730,7 +749,8 @@ static void slot_indexes_are_dense_and_find_only_stored_slots(void **state)
     assert_int_equal(alert_store_slots(store), 2);
 }
 
-/* The first alert takes the only place for its name, until an update moves its end to 5 ms. */
+/* The first alert takes the only place for its name, until an update moves its end to 5 ms. The
+ * other alert is rejected twice before then, which the counter for its name shows. */
 static void limit_frees_capacity_on_earlier_end_or_gc(void **state)
 {
     (void)state;
@@ -750,7 +770,8 @@ static void limit_frees_capacity_on_earlier_end_or_gc(void **state)
                      2);
 }
 
-/* The second alert lies within the first, and arrives at the same instant. */
+/* The second alert lies within the first, and arrives at the same instant. The first one's start
+ * and end are kept with their UTC offsets. updated_at advances by 1 ns to order the two updates. */
 static void merge_keeps_time_zones_and_advances_updated_at(void **state)
 {
     (void)state;
@@ -770,6 +791,8 @@ static void merge_keeps_time_zones_and_advances_updated_at(void **state)
     assert_int_equal(wire_time_sub_ns(slot->updated_at, at_ms(5)), 1);
 }
 
+/* A firing report that is older than the resolution is ignored. The merge sets `slot` to the
+ * resolved alert while that is stored, and to NULL after it has been collected. */
 static void rejected_update_has_no_slot_and_older_has_stored_slot(void **state)
 {
     (void)state;
@@ -836,6 +859,8 @@ static void stamps_are_never_zero_and_never_the_same(void **state)
     alert_store_free(NULL);
 }
 
+/* Each module (owner) can attach a cache entry to an alert. All entries are set here, but only one
+ * owner registers a callback, so freeing the alert causes one call. */
 static void each_cache_entry_has_its_own_optional_callback(void **state)
 {
     (void)state;
@@ -921,12 +946,15 @@ static void notified_marker_survives_early_collections(void **state)
     collect_garbage(at_s(0));
 
     uint32_t cursor = 0;
-    const bool slots_remain = alert_store_gc(store, ALERT_GC_EARLY, at_s(0), &cursor, SIZE_MAX);
+    const bool slots_remain = alert_store_gc(store, ALERT_GC_EARLY, at_s(0), &cursor,
+                                             /*slots_max=*/SIZE_MAX);
     assert_false(slots_remain);
 
     assert_true(alert_store_was_notified(store, slot, GROUP));
 }
 
+/* An alert with a rule group comes from the local rule engine. The store derives its source from
+ * the process ID, the group and the start time. */
 static void report_of_a_rule_is_attributed_to_this_process(void **state)
 {
     (void)state;

@@ -320,6 +320,9 @@ static void alerts_of_one_replica_reach_all(void **state)
         assert_int_equal(alerts_count(replica), 1200);
 }
 
+/* Two Prometheus servers post the same alerts to all three replicas. The only traffic must be one
+ * digest per round from each replica to each peer. It has a hash for each bucket of about 16
+ * alerts. */
 static void replicas_with_the_same_senders_exchange_only_digests(void **state)
 {
     (void)state;
@@ -354,11 +357,11 @@ static void digest_has_one_bucket_for_up_to_16_alerts(void **state)
     (void)state;
     start_replicas(2);
 
-    fire_alerts(replica_a, 16);
+    fire_alerts(replica_a, /*count=*/16);
     step_without_sending(replica_a, START_ROUND);
     assert_int_equal(cluster.last_output.msgs[0].bytes.n, HEADER_BYTES + HASH_BYTES);
 
-    fire_alerts(replica_a, 17);
+    fire_alerts(replica_a, /*count=*/17);
     step_without_sending(replica_a, START_ROUND);
     assert_int_equal(cluster.last_output.msgs[0].bytes.n, HEADER_BYTES + 2 * HASH_BYTES);
 }
@@ -369,8 +372,8 @@ static void one_missing_alert_lists_only_its_bucket(void **state)
 {
     (void)state;
     start_replicas(2);
-    fire_alerts(replica_a, 20001);
-    fire_alerts(replica_b, 20000);
+    fire_alerts(replica_a, /*count=*/20001);
+    fire_alerts(replica_b, /*count=*/20000);
 
     run_for_ms(ROUND_MS - 1000);
 
@@ -384,13 +387,15 @@ static void one_missing_alert_lists_only_its_bucket(void **state)
     assert_true(cluster.bytes_sent < full_list_bytes / 4);
 }
 
+/* Replica b lacks one alert, so a answers its digest with a list of alerts. The work of one step is
+ * bounded, so the list is sent only at the second timer event. */
 static void list_of_a_large_store_takes_more_than_one_step(void **state)
 {
     (void)state;
     start_replicas(2);
     run_for_ms(1000);
-    fire_alerts(replica_a, 8201); /* A step examines about 8192 alerts. */
-    fire_alerts(replica_b, 8200);
+    fire_alerts(replica_a, /*count=*/8201); /* A step examines about 8192 alerts. */
+    fire_alerts(replica_b, /*count=*/8200);
     step(replica_b, START_ROUND);
     deliver_queued_messages();
 
@@ -401,13 +406,15 @@ static void list_of_a_large_store_takes_more_than_one_step(void **state)
     assert_int_equal(COUNTER(replica_a, lists_sent), 1);
 }
 
+/* Replica b misses a resolution. It must fetch it within a round, even after ALERT_RECENT_MS, when
+ * a no longer includes the resolved alert in its digest. */
 static void missed_resolution_is_fetched_even_after_a_long_time(void **state)
 {
     (void)state;
     static const int64_t suspensions_ms[] = { 0, 2 * ALERT_RECENT_MS };
     for (size_t i = 0; i < ARRAY_LEN(suspensions_ms); i++) {
         start_replicas(2);
-        fire_alerts(replica_a, 1);
+        fire_alerts(replica_a, /*count=*/1);
         run_for_ms(1000);
 
         replica_b->is_suspended = true;
@@ -417,7 +424,8 @@ static void missed_resolution_is_fetched_even_after_a_long_time(void **state)
         replica_b->is_suspended = false;
         run_for_ms(ROUND_MS + 1000);
 
-        assert_int_equal(alert_slot_state(find_alert(replica_b, 0), now().wall), ALERT_RESOLVED);
+        assert_int_equal(alert_slot_state(find_alert(replica_b, /*number=*/0), now().wall),
+                         ALERT_RESOLVED);
     }
 }
 
@@ -427,8 +435,8 @@ static void new_replica_gets_the_bulk_from_one_peer_page_by_page(void **state)
 {
     (void)state;
     start_replicas(3);
-    fire_alerts(replica_a, 20000);
-    fire_alerts(replica_b, 20000);
+    fire_alerts(replica_a, /*count=*/20000);
+    fire_alerts(replica_b, /*count=*/20000);
 
     run_for_ms(4000);
 
@@ -492,6 +500,8 @@ static struct test_replica *start_bulk_transfer_to_c(void)
     return COUNTER(replica_a, alerts_served) ? replica_a : replica_b;
 }
 
+/* Replica c has the first of three pages of alerts that both peers have. The sending peer freezes,
+ * and c must get the rest from the other one before the next regular round. */
 static void stalled_bulk_transfer_continues_from_another_peer(void **state)
 {
     (void)state;
@@ -503,6 +513,8 @@ static void stalled_bulk_transfer_continues_from_another_peer(void **state)
     assert_int_equal(alerts_count(replica_c), BULK_ALERTS);
 }
 
+/* Replica c has the first of three pages of alerts that both peers have. The sending peer leaves,
+ * and c must get the rest from the other one within 1.5 s. */
 static void bulk_transfer_continues_at_once_if_its_source_leaves(void **state)
 {
     (void)state;
@@ -514,13 +526,14 @@ static void bulk_transfer_continues_at_once_if_its_source_leaves(void **state)
     assert_int_equal(alerts_count(replica_c), BULK_ALERTS);
 }
 
-/* A page takes two ticks, and a new round would send the list back to its first page. */
+/* Replica b is partway through fetching four pages of alerts from a when a new round starts. It
+ * must send a no digest, which would restart the transfer at its first page. */
 static void round_does_not_restart_a_list_in_progress(void **state)
 {
     (void)state;
     start_replicas(2);
     run_for_ms(1000);
-    fire_alerts(replica_a, 4 * PAGE_ITEMS);
+    fire_alerts(replica_a, /*count=*/4 * PAGE_ITEMS);
     step(replica_b, START_ROUND);
     run_for_ms(4 * TICK_MS);
     const uint64_t digests_before = COUNTER(replica_b, digests_sent);
@@ -534,14 +547,16 @@ static void round_does_not_restart_a_list_in_progress(void **state)
     assert_int_equal(COUNTER(replica_b, digests_sent), digests_before + 1); /* Only c got one. */
 }
 
-/* A node that rejoins under its old name sees its peers slightly before they see it. */
+/* A node that rejoins under its old name sees its peers slightly before they see it. Replica a thus
+ * rejects the first digest of b. Once a knows b, b must send it again and get the alert without
+ * waiting for the next round. */
 static void dropped_digest_is_resent_once_peer_knows_sender(void **state)
 {
     (void)state;
     start_replicas(2);
     run_for_ms(3 * ROUND_MS + 1000);
     disconnect(replica_a, replica_b);
-    fire_alerts(replica_a, 1);
+    fire_alerts(replica_a, /*count=*/1);
 
     step(replica_b, peer_joined(replica_a->name));
     run_for_ms(1500);
@@ -555,12 +570,14 @@ static void dropped_digest_is_resent_once_peer_knows_sender(void **state)
     assert_int_equal(cluster.queued, 0);
 }
 
+/* Replica b resumes from a suspension (START_ROUND), but a has declared it dead and drops its
+ * digest. Once a knows b again, b must repeat the digest and get the alert that it has missed. */
 static void digest_is_resent_after_suspension(void **state)
 {
     (void)state;
     enum { MISSED_ALERT = 2 };
     start_replicas(2);
-    fire_alerts(replica_a, 1);
+    fire_alerts(replica_a, /*count=*/1);
     run_for_ms(ROUND_MS + 2000);
 
     /* Replica b starts a round, and the list of a is on its way. */
@@ -607,6 +624,8 @@ static void renewals_to_one_replica_keep_the_others_from_expiring(void **state)
                     PEERS * ALERTS * RENEWALS / 2);
 }
 
+/* Only a receives the re-sends. After half of the lifetime, b requests them. The requests exceed
+ * one page and take two messages, but a sends each alert only once. */
 static void renewals_beyond_one_page_are_fetched_once_in_one_round(void **state)
 {
     (void)state;
@@ -631,6 +650,8 @@ static void renewals_beyond_one_page_are_fetched_once_in_one_round(void **state)
     assert_in_range(COUNTER(replica_a, alerts_served), ALERTS, ALERTS + 1);
 }
 
+/* Each Prometheus server posts the same alert to only one replica, once a minute. Each replica must
+ * fetch the other server's re-sends well before its copy expires. */
 static void replicas_with_different_senders_renew_each_other(void **state)
 {
     (void)state;
@@ -645,11 +666,13 @@ static void replicas_with_different_senders_renew_each_other(void **state)
 
         run_for_ms(MINUTE_MS);
 
-        assert_true(time_left_ms(find_alert(replica_a, 0), PROMETHEUS_2) > MINUTE_MS);
-        assert_true(time_left_ms(find_alert(replica_b, 0), PROMETHEUS_1) > MINUTE_MS);
+        assert_true(time_left_ms(find_alert(replica_a, /*number=*/0), PROMETHEUS_2) > MINUTE_MS);
+        assert_true(time_left_ms(find_alert(replica_b, /*number=*/0), PROMETHEUS_1) > MINUTE_MS);
     }
 }
 
+/* Only a receives re-sends of an alert with a lifetime of one minute. Replica b must fetch them so
+ * early that its copy always has two rounds left, less 2 s for the transfer. */
 static void short_lifetime_is_fetched_two_rounds_before_it_ends(void **state)
 {
     (void)state;
@@ -662,10 +685,13 @@ static void short_lifetime_is_fetched_two_rounds_before_it_ends(void **state)
     while (cluster.now_ms < 5 * MINUTE_MS) {
         post_alerts(replica_a, short_lived);
         run_for_ms(1000);
-        assert_true(time_left_ms(find_alert(replica_b, 0), PROMETHEUS_1) > 2 * ROUND_MS - 2000);
+        assert_true(time_left_ms(find_alert(replica_b, /*number=*/0), PROMETHEUS_1) >
+                    2 * ROUND_MS - 2000);
     }
 }
 
+/* A replica asks its peers for a re-send that it may have missed when half of the lifetime has
+ * passed or less than 45 s remain, whichever comes first. */
 static void renewal_is_requested_after_half_of_the_lifetime_or_45s_early(void **state)
 {
     (void)state;
@@ -695,8 +721,8 @@ static void alert_that_no_replica_has_renewed_is_not_transferred(void **state)
 {
     (void)state;
     start_replicas(2);
-    fire_alerts(replica_a, 1);
-    fire_alerts(replica_b, 1);
+    fire_alerts(replica_a, /*count=*/1);
+    fire_alerts(replica_b, /*count=*/1);
 
     run_for_ms(2 * LIFETIME_MS);
 
@@ -705,6 +731,8 @@ static void alert_that_no_replica_has_renewed_is_not_transferred(void **state)
     assert_int_equal(COUNTER(replica_a, alerts_served), 0);
 }
 
+/* One alert comes from an API client and another from Prometheus. Only a receives their new
+ * summary, which all replicas must then adopt. */
 static void annotations_posted_to_one_replica_spread_within_a_minute(void **state)
 {
     (void)state;

@@ -118,8 +118,8 @@ static size_t alerts_on_replica_that_joins_late(void)
     return alerts_count();
 }
 
-/* The alert is still in a group that has not been notified, and the new replica may have to take
- * that over. Without a route, as in the next test, nothing is left to send. */
+/* An alert expired long before a second replica joins. Its group has not been notified, and the new
+ * replica may have to take that over, so it receives the alert. */
 static void old_resolution_is_shared_while_a_receiver_is_owed_it(void **state)
 {
     (void)state;
@@ -130,6 +130,8 @@ static void old_resolution_is_shared_while_a_receiver_is_owed_it(void **state)
     assert_int_equal(alerts_on_replica_that_joins_late(), 1);
 }
 
+/* An alert expired long before a second replica joins. No route is configured, so nothing is left
+ * to send, and the new replica does not receive the alert. */
 static void old_resolution_is_not_shared_if_no_group_has_the_alert(void **state)
 {
     (void)state;
@@ -139,6 +141,9 @@ static void old_resolution_is_not_shared_if_no_group_has_the_alert(void **state)
     assert_int_equal(alerts_on_replica_that_joins_late(), 0);
 }
 
+/* The alert fires on both replicas, but only one receives the resolution. Garbage collection leaves
+ * only a tombstone (the reports without the labels) there, which must suffice to resolve the
+ * other's alert. */
 static void missed_resolution_is_fetched_from_a_tombstone(void **state)
 {
     (void)state;

@@ -92,6 +92,7 @@ static int64_t skew_ms(void)
     return peer_status_skew_ms(fixture.table, fixture.now, local_clock());
 }
 
+/* The members are a (the local replica, at host-a), b and c. Only b sends a status. */
 static void all_members_are_listed_even_without_a_status(void **state)
 {
     (void)state;
@@ -108,6 +109,8 @@ static void all_members_are_listed_even_without_a_status(void **state)
     assert_false(c->tocsin); /* Alertmanagers send no status. */
 }
 
+/* The listing is sorted by name, so b follows the local replica a. Its clock is 2000 ms ahead, and
+ * its status is 300 ms old. */
 static void member_is_listed_with_every_field_of_its_status(void **state)
 {
     (void)state;
@@ -160,6 +163,8 @@ static void failed_peer_is_listed_as_down_until_the_timeout(void **state)
     assert_int_equal(list_replicas().count, 1);
 }
 
+/* Peers b and c are no longer members, and are listed as failed beside the local replica. An
+ * announcement that b left on purpose removes it. A repeated announcement changes nothing. */
 static void peer_that_announced_leaving_is_not_listed(void **state)
 {
     (void)state;
@@ -177,6 +182,8 @@ static void peer_that_announced_leaving_is_not_listed(void **state)
     assert_true(str_eq(list_replicas().replicas[1].name, STR("c")));
 }
 
+/* The members are a, b and c, and c has the address host-c. A status from that address under an
+ * earlier name must not appear as a fourth, failed replica. */
 static void peer_with_new_name_is_not_missing_under_old_name(void **state)
 {
     (void)state;
@@ -188,6 +195,8 @@ static void peer_with_new_name_is_not_missing_under_old_name(void **state)
     assert_true(str_eq(listing.replicas[2].name, STR("c")));
 }
 
+/* The listing has the members a, b and c, and then "failed". New names at the same addresses
+ * replace two entries of the table, so the listing must own its strings. */
 static void listing_stays_valid_after_the_table_changes(void **state)
 {
     (void)state;
@@ -214,6 +223,8 @@ static void single_node_lists_itself(void **state)
     assert_true(listing.replicas[0].up);
 }
 
+/* Five peers too many send a status, so peer0000 to peer0004 are evicted. The listing is sorted by
+ * name, and begins with the members a, b and c. */
 static void full_table_evicts_least_recently_seen(void **state)
 {
     (void)state;
@@ -248,6 +259,7 @@ static void skew_is_the_largest_difference_in_either_direction(void **state)
                      7000 + 9000);
 }
 
+/* The new name has the address of c, so c's skew of 9000 ms is forgotten and only b's remains. */
 static void peer_that_restarts_under_a_new_name_replaces_its_clock(void **state)
 {
     (void)state;
@@ -283,6 +295,7 @@ static void impossible_clock_is_ignored(void **state)
     }
 }
 
+/* The local replica is named "a", so this clock does not count as that of a peer. */
 static void status_with_the_local_name_is_ignored(void **state)
 {
     (void)state;
@@ -301,6 +314,8 @@ static const struct str REQUIRED_FIELDS = STR_INIT("\1"     /* format version */
                                                    "\1b"    /* name */
                                                    "\0\0\0" /* address, version and problem */);
 
+/* REQUIRED_FIELDS is the shortest valid status of member b, with the configuration hash 7. The
+ * missing fields are read as zero. */
 static void status_without_the_optional_fields_is_accepted(void **state)
 {
     (void)state;
@@ -315,6 +330,8 @@ static void status_without_the_optional_fields_is_accepted(void **state)
     assert_int_equal(listed->shard, 0);
 }
 
+/* REQUIRED_FIELDS is the shortest valid encoding of this status. The encoder adds a zero byte for
+ * each optional or reserved field. */
 static void unset_optional_fields_are_zero_bytes(void **state)
 {
     (void)state;

@@ -33,6 +33,8 @@ static void standalone_replica_is_active_at_once_and_never_gossips(void **state)
     assert_true(isnan(metric("tocsin_alert_sync_rejected_total")));
 }
 
+/* A membership view counts only once it includes the replica itself, as that of report_no_peers()
+ * does. */
 static void replica_without_peers_is_active_once_gossip_settles(void **state)
 {
     (void)state;
@@ -65,6 +67,8 @@ static void replica_with_peers_is_active_after_pulling_their_state(void **state)
     expect_phase("active");
 }
 
+/* The push/pull has finished and the wait for alerts is over, but the peer's notification log is
+ * merged in several steps. The replica becomes active only after the last. */
 static void replica_stays_syncing_while_pulled_state_is_merged(void **state)
 {
     (void)state;
@@ -174,7 +178,7 @@ static void closing_fails_the_requests_that_wait_for_the_disk(void **state)
 /* Returns the metadata that the replica has announced since the previous call. */
 static struct gossip_meta take_announced_metadata(void)
 {
-    const struct sent_event *sent = find_sent(GOSSIP_SET_META, "", 0);
+    const struct sent_event *sent = find_sent(GOSSIP_SET_META, /*key=*/"", /*index=*/0);
     assert_non_null(sent);
     clear_sent();
     return gossip_meta_decode(sent->event.bytes);
@@ -229,6 +233,8 @@ static void end_of_safe_mode_does_not_override_disabled_sharing(void **state)
     assert_true(take_announced_metadata().sharing_disabled);
 }
 
+/* Without tocsin's gossip extensions, the replica rejects a peer's alerts and expects no status
+ * from it. It broadcasts its notification log, but no metadata and no tocsin messages. */
 static void replica_without_extensions_behaves_like_an_alertmanager(void **state)
 {
     (void)state;
@@ -272,6 +278,8 @@ static void report_mixed_cluster(void)
                                     .problems = { [GOSSIP_PROBLEM_LABEL] = STR("wrong label") } });
 }
 
+/* report_mixed_cluster() reports five members, three failed peers and a wrong cluster label. The
+ * replica's view must have all of that, and mark the peer with another configuration. */
 static void view_describes_each_member(void **state)
 {
     (void)state;
@@ -308,6 +316,9 @@ static void view_does_not_borrow_the_strings_of_the_gossip_side(void **state)
     assert_true(str_eq(view->problems[GOSSIP_PROBLEM_LABEL], STR("original")));
 }
 
+/* The four peers are an Alertmanager and an old tocsin (both unsupported), one with another
+ * configuration, and one that shares alerts but is reachable only by TCP. Gossip also reports a
+ * wrong cluster label. */
 static void gauges_count_the_peers_by_their_state(void **state)
 {
     (void)state;
@@ -350,6 +361,9 @@ static void report_peer_with_delivery_hash(uint64_t hash)
     report_peer(peer);
 }
 
+/* The delivery hash covers the settings that decide notifications, and the local one is
+ * DELIVERY_HASH. A difference is logged once, however often it is reported. The clock stays at
+ * 5000 ms after the startup. */
 static void differing_configuration_is_logged_at_its_start_and_end(void **state)
 {
     (void)state;
@@ -399,6 +413,8 @@ static bool is_orphan(const char *instance)
     return find_alert(instance)->reports->local.is_orphan;
 }
 
+/* The only peer supplies an alert and then leaves. The alert keeps firing as an orphan, which is
+ * forgotten at its endsAt without a resolved notification. */
 static void lost_peer_gets_no_digests_and_its_alerts_are_orphans(void **state)
 {
     (void)state;
@@ -417,6 +433,7 @@ static void lost_peer_gets_no_digests_and_its_alerts_are_orphans(void **state)
 
 /* ---- Messages about alerts ---- */
 
+/* A message about alerts begins with the sender's clock, as big-endian Unix milliseconds. */
 static void new_alert_is_broadcast_with_the_local_time(void **state)
 {
     (void)state;
@@ -442,6 +459,8 @@ static void digest_is_sent_reliably_to_the_peer_once_per_interval(void **state)
     assert_null(find_sent(GOSSIP_SEND, ALERT_SYNC_DIGEST, /*index=*/1));
 }
 
+/* The peer's digest (the hashes of its alerts) shows that it lacks A. The replica answers with a
+ * list of its alerts, from which the peer can fetch. */
 static void differing_digest_of_a_peer_gets_a_list_at_once(void **state)
 {
     (void)state;
@@ -533,6 +552,8 @@ static void large_alert_message_is_merged_in_slices(void **state)
     process_inbox();
 }
 
+/* The first message fills the queue exactly. The second is still accepted, because the queue is not
+ * yet over its limit. The third is dropped. */
 static void alert_messages_are_dropped_while_the_queue_is_over_its_limit(void **state)
 {
     (void)state;
@@ -577,6 +598,8 @@ static void malformed_silence_from_a_peer_is_logged(void **state)
         "WARN: Failed to merge state received from peer component=cluster key=sil"));
 }
 
+/* The driver is the code that runs the replica. It handles other messages, such as history
+ * events. */
 static void message_with_an_unknown_key_is_passed_to_the_driver(void **state)
 {
     (void)state;
@@ -688,6 +711,8 @@ static void small_state_is_one_page_with_the_notification_log_first(void **state
     buf_deinit(&expected);
 }
 
+/* The state has one notification log entry and five silences of about 70 kB. For each page size,
+ * the expected number of pages must contain all of it and end with the cursor 0. */
 static void large_state_is_divided_into_pages_without_loss(void **state)
 {
     (void)state;
@@ -721,6 +746,8 @@ static void large_state_is_divided_into_pages_without_loss(void **state)
     }
 }
 
+/* The first request takes two steps to encode, and the second asks for an empty page. The responses
+ * must still be sent in the order of the requests. */
 static void pages_for_two_peers_are_encoded_one_after_the_other(void **state)
 {
     (void)state;
@@ -737,6 +764,8 @@ static void pages_for_two_peers_are_encoded_one_after_the_other(void **state)
     assert_int_equal(sent_state_page(1)->bytes.n, 0);
 }
 
+/* A peer sends state and requests the next page of a push/pull. The replica responds only after it
+ * has merged that state, which takes two steps. */
 static void later_page_waits_until_received_state_is_merged(void **state)
 {
     (void)state;
@@ -783,7 +812,9 @@ static void waiting_replica_pulls_twice_before_its_turn(void **state)
     }
 }
 
-/* The push comes 3 s before the Alertmanager's turn, but not in the first half of its wait. */
+/* This replica notifies first, while an Alertmanager waits for the peer timeout. The replica pushes
+ * its notification log in case the broadcast was lost. It does so 3 s before the Alertmanager's
+ * turn, but not in the first half of its wait. */
 static void notification_log_is_pushed_to_a_waiting_alertmanager(void **state)
 {
     (void)state;
@@ -807,6 +838,8 @@ static void notification_log_is_pushed_to_a_waiting_alertmanager(void **state)
     }
 }
 
+/* A and B are in separate groups, which are notified 5 s apart. After each notification, the
+ * replica pushes its notification log to the waiting Alertmanager to prevent a duplicate. */
 static void later_notification_gets_a_push_of_its_own(void **state)
 {
     (void)state;
@@ -820,6 +853,8 @@ static void later_notification_gets_a_push_of_its_own(void **state)
     assert_int_equal(sent_push_pull(1)->at_ms - sent_push_pull(0)->at_ms, 5000);
 }
 
+/* The only Alertmanager is replaced by tocsin. The replica then broadcasts its log entry and its
+ * sender status, and needs no push/pull to prevent a duplicate notification. */
 static void notification_log_is_not_pushed_once_all_peers_run_tocsin(void **state)
 {
     (void)state;
@@ -915,6 +950,8 @@ static void status_is_broadcast_when_the_replica_becomes_active(void **state)
     assert_true(str_eq(expect_early_status().phase, STR("active")));
 }
 
+/* The status counts the silence once it is created. Another status follows 1 ms after its end,
+ * without waiting for the periodic one. */
 static void status_is_broadcast_just_after_a_silence_ends(void **state)
 {
     (void)state;
@@ -1020,6 +1057,9 @@ static void run_status_interval_with_skew_ms(int64_t skew_ms)
     run_replica_for_ms(PEER_STATUS_INTERVAL_MS);
 }
 
+/* The skew is checked every 15 s. The 4999 ms in the second interval resets the count, so the
+ * warning comes at the fourth check (60 s). It is not repeated, and the sixth check (90 s) logs the
+ * recovery. */
 static void skew_of_5s_in_two_consecutive_intervals_is_logged_once(void **state)
 {
     (void)state;

@@ -40,6 +40,8 @@ static enum startup_action event_at_ms(int64_t ms, struct startup_event event)
     return startup_transition(&startup, (mono_ms){ ms }, event);
 }
 
+/* Starts a replica whose pull of its peers' state never finishes, so that the 3 s timeout activates
+ * it. */
 static void become_active_with_peers_at_3s(void)
 {
     start_sequence();
@@ -47,6 +49,8 @@ static void become_active_with_peers_at_3s(void)
     assert_int_equal(event_at_ms(3000, TIMER), STARTUP_ACTIVATE);
 }
 
+/* Neither a suspension nor a timer activates the replica before gossip has settled. Without peers,
+ * it has no state to pull, either on settling or after a later suspension. */
 static void replica_without_peers_is_active_once_settled(void **state)
 {
     (void)state;
@@ -80,6 +84,8 @@ static void syncing_ends_500_ms_after_the_latest_pull_once_merged(void **state)
     assert_int_equal(event_at_ms(11500, TIMER), STARTUP_ACTIVATE);
 }
 
+/* After a suspension at 10 s, the replica holds its notifications while it fetches its peers'
+ * state. It must resume 3 s later, even if received state is still queued. */
 static void syncing_times_out_after_3s_even_while_merging(void **state)
 {
     (void)state;
@@ -104,6 +110,8 @@ static void repeated_suspensions_hold_notifications_for_3s_in_10s(void **state)
     }
 }
 
+/* The replica loses and regains its peers three times. Pulling their state holds notifications, so
+ * the second rejoin, only 5 s after the first, does not pull. */
 static void rejoin_syncs_at_most_every_ten_seconds(void **state)
 {
     (void)state;
@@ -123,7 +131,10 @@ static void rejoin_syncs_at_most_every_ten_seconds(void **state)
     }
 }
 
-/* A step is due every 250 ms. It may be 1 s late, and the wall clock may gain 1 s. */
+/* The replica reads its clocks every 250 ms. It concludes that the process was frozen if a reading
+ * is more than 1 s late (first two cases), or if the wall clock gains more than 1 s on the
+ * monotonic clock (next two). The last two cases have a wall clock that stands still or moves
+ * back. */
 static void late_step_or_clock_jump_is_a_suspension(void **state)
 {
     (void)state;

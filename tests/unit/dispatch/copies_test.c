@@ -23,6 +23,8 @@ static void old_resolution_on_a_peer_does_not_delay_the_page(void **state)
     EXPECT_NO_NEW_NOTIFICATIONS();
 }
 
+/* Server 2 of a Prometheus pair repeats the resolution of an earlier incident to a peer. The new
+ * incident, which server 1 reports from 0s to 45s, must still be paged and resolved. */
 static void old_resolution_on_a_peer_does_not_hide_a_short_incident(void **state)
 {
     (void)state;
@@ -53,6 +55,8 @@ static void new_resolution_on_a_peer_does_not_delay_the_page(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "10s", .firing = "a" });
 }
 
+/* The resolution reaches only a peer, but comes from the Prometheus server that fired the alert.
+ * The next flush, at group_wait + group_interval, therefore sends it. */
 static void resolution_of_the_same_firing_on_a_peer_ends_it(void **state)
 {
     (void)state;
@@ -66,7 +70,9 @@ static void resolution_of_the_same_firing_on_a_peer_ends_it(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "1m10s", .resolved = "a" });
 }
 
-/* The renewal creates a new group, which is flushed at once because the alert is old. */
+/* One server of a Prometheus pair resolves the alert, and the other renews it after the resolution
+ * was sent. The renewal creates a new group, which is flushed at once because the alert is older
+ * than group_wait. */
 static void pair_that_disagrees_is_resolved_and_paged_again(void **state)
 {
     (void)state;
@@ -83,6 +89,8 @@ static void pair_that_disagrees_is_resolved_and_paged_again(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "1m20s", .firing = "a" });
 }
 
+/* The alert is paged at 10s, resolves at 20s and fires again at 30s. The flush at 1m10s finds it
+ * firing, so it sends neither a resolution nor a second page. */
 static void firing_before_the_next_flush_continues_the_incident(void **state)
 {
     (void)state;
@@ -98,7 +106,9 @@ static void firing_before_the_next_flush_continues_the_incident(void **state)
     EXPECT_NO_NEW_NOTIFICATIONS();
 }
 
-/* The alert fires again between the flush at 1m10s and the end of its peer wait. */
+/* As the second replica, this one waits 15s for its peer after each flush. The alert fires again
+ * during the wait of the flush at 1m10s. The resolution must still have the start and end of the
+ * first incident. */
 static void resolution_after_a_peer_wait_keeps_its_own_times(void **state)
 {
     (void)state;
@@ -120,6 +130,9 @@ static void resolution_after_a_peer_wait_keeps_its_own_times(void **state)
 
 /* ---- Rules 4 and 5: stale alerts ---- */
 
+/* Pages alert a at 10s, and marks it as restored from disk at 20s. A restored alert that expires is
+ * stale (neither firing nor resolved) for one more lifetime, because its renewal may have been
+ * lost. */
 static void page_alert_that_is_stale_from_3m_to_6m(void)
 {
     FIRE("name=a", .from = SERVER_1, .ends_at = "3m");
@@ -127,6 +140,8 @@ static void page_alert_that_is_stale_from_3m_to_6m(void)
     restore_alerts_saved_at("20s");
 }
 
+/* Alert a was restored from disk and expires at 3m. Its sender gets another lifetime of 3m to renew
+ * it. No renewal comes, so the first flush after 6m sends the resolution. */
 static void stale_alert_is_resolved_after_one_lifetime(void **state)
 {
     (void)state;
@@ -137,7 +152,8 @@ static void stale_alert_is_resolved_after_one_lifetime(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "6m10s", .resolved = "a" });
 }
 
-/* The alert is not paged again, and its acknowledgement still stops the repeats. */
+/* Alert a is stale: it was restored from disk and has expired, but is not resolved yet. When it
+ * fires again, it is not paged again, and its acknowledgement still stops the hourly repeats. */
 static void new_report_of_a_stale_alert_continues_its_incident(void **state)
 {
     (void)state;
@@ -152,7 +168,8 @@ static void new_report_of_a_stale_alert_continues_its_incident(void **state)
     EXPECT_NO_NEW_NOTIFICATIONS();
 }
 
-/* A restarted Alertmanager would create the group for b, and would never mention a. */
+/* Alert a is stale: it was restored from disk and has expired, but is not resolved yet. A restarted
+ * Alertmanager would create the group for b, and would never mention a. */
 static void page_leaves_a_stale_alert_out(void **state)
 {
     (void)state;
@@ -165,6 +182,8 @@ static void page_leaves_a_stale_alert_out(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "3m30s", .firing = "b" });
 }
 
+/* The group has only the stale alert a, which was restored from disk and has expired. Alertmanager
+ * would not have that group, so b is paged after group_wait, as in a new one. */
 static void replicated_alert_in_stale_group_gets_group_wait(void **state)
 {
     (void)state;
@@ -177,7 +196,9 @@ static void replicated_alert_in_stale_group_gets_group_wait(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "3m30s", .firing = "b" });
 }
 
-/* The pager closes its incident, so the return of a must open another. */
+/* Alert a was restored from disk, and flushes leave it out after it expires at 3m. The resolution
+ * of b thus has no firing alert, and the receiver closes its incident. When a fires again, it must
+ * be paged again. */
 static void stale_alert_does_not_keep_its_group_firing(void **state)
 {
     (void)state;
@@ -194,6 +215,9 @@ static void stale_alert_does_not_keep_its_group_firing(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "3m30s", .firing = "a" });
 }
 
+/* Both alerts become copies, which means that they are known only from the disk. Alert a is stale
+ * after it expires at 3m, but still inhibits the copy of b. Once b is posted again, it is no longer
+ * a copy and is paged. */
 static void stale_alert_inhibits_only_copies(void **state)
 {
     (void)state;
@@ -215,6 +239,8 @@ static void stale_alert_inhibits_only_copies(void **state)
 
 /* ---- Rules 6 to 8: copies from peers ---- */
 
+/* The alert is known only from a peer. That peer stays connected and would have replicated a
+ * renewal, so the first flush after the expiry at 3m sends the resolution. */
 static void copy_that_expires_while_its_peer_shares_is_resolved(void **state)
 {
     (void)state;
@@ -227,6 +253,8 @@ static void copy_that_expires_while_its_peer_shares_is_resolved(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "3m10s", .resolved = "a" });
 }
 
+/* An orphan is an alert that is known only from a peer that has been lost. It may still fire there,
+ * so its expiry at 3m deletes the group without a notification. */
 static void orphan_is_forgotten_without_a_resolution(void **state)
 {
     (void)state;
@@ -242,6 +270,8 @@ static void orphan_is_forgotten_without_a_resolution(void **state)
     assert_int_equal(groups_count(), 0);
 }
 
+/* The alert is an orphan: it is known only from a peer, which is lost at 20s. Its expiry at 3m
+ * notifies nothing, but the explicit resolution that is replicated at 4m must be sent. */
 static void resolution_of_a_forgotten_orphan_is_sent_when_it_arrives(void **state)
 {
     (void)state;
@@ -257,6 +287,8 @@ static void resolution_of_a_forgotten_orphan_is_sent_when_it_arrives(void **stat
     EXPECT_NEW_NOTIFICATIONS({ .resolved = "a" });
 }
 
+/* Only the peer has received alert a. Once their configurations differ, this replica leaves a out
+ * of its flushes, and pages b after group_wait, as in a new group. */
 static void copy_from_a_peer_with_another_configuration_is_left_out(void **state)
 {
     (void)state;
@@ -271,6 +303,8 @@ static void copy_from_a_peer_with_another_configuration_is_left_out(void **state
     EXPECT_NEW_NOTIFICATIONS({ .at = "30s", .firing = "b" });
 }
 
+/* The critical alert a is an orphan: it is known only from a peer, which is lost at 20s. It may
+ * have ended since, so it goes on inhibiting b but does not inhibit the later alert c. */
 static void orphan_inhibits_only_the_alerts_that_fired_before(void **state)
 {
     (void)state;
@@ -286,6 +320,9 @@ static void orphan_inhibits_only_the_alerts_that_fired_before(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "30s", .firing = "c" });
 }
 
+/* A replicated alert that is older than group_wait is flushed after 3s instead of at once, because
+ * its inhibitor may still be in transit. Alert a arrives at 2s, in time to inhibit b, and is itself
+ * paged 3s later. */
 static void old_copy_waits_three_seconds_for_its_inhibitor(void **state)
 {
     (void)state;
@@ -300,6 +337,8 @@ static void old_copy_waits_three_seconds_for_its_inhibitor(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "5s", .firing = "a" });
 }
 
+/* The group has only the expired alert a, so it is flushed like a new one. Alert b is older than
+ * group_wait, but comes from a peer, so it waits 3s for inhibitors that may still be in transit. */
 static void old_copy_that_rejoins_a_group_waits_three_seconds(void **state)
 {
     (void)state;
@@ -312,6 +351,8 @@ static void old_copy_that_rejoins_a_group_waits_three_seconds(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "3m23s", .firing = "b" });
 }
 
+/* An old alert from a peer waits 3s for its inhibitors to be replicated. When Prometheus posts it
+ * directly at 1s, it is paged at once, as Alertmanager does for an alert older than group_wait. */
 static void own_report_ends_the_wait_of_its_copy(void **state)
 {
     (void)state;
@@ -324,7 +365,8 @@ static void own_report_ends_the_wait_of_its_copy(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "1s", .firing = "a" });
 }
 
-/* Neither b nor c was notified. Alertmanager would have only c, and would send its resolution. */
+/* Neither b nor c was paged. The resolution of b comes from a peer and is not sent. That of c is
+ * posted directly and is sent, as it would be by Alertmanager. */
 static void copy_of_a_resolution_is_sent_only_for_a_notified_alert(void **state)
 {
     (void)state;
@@ -375,7 +417,8 @@ static void second_replicated_alert_waits_for_group_interval(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "1m10s", .firing = "a, b" });
 }
 
-/* The group ends with the flush at 1m10s, so b creates a new one and waits only for group_wait. */
+/* A peer replicates the resolution of a while it is being sent, from 1m10s to 1m13s. The group
+ * still ends with that flush, so b creates a new one and waits only for group_wait. */
 static void copy_of_a_resolution_in_flight_does_not_keep_the_group(void **state)
 {
     (void)state;
@@ -394,7 +437,8 @@ static void copy_of_a_resolution_in_flight_does_not_keep_the_group(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "1m30s", .firing = "b" });
 }
 
-/* Alertmanager would not have b, and would have deleted the group at 1m10s. */
+/* Alert a expires, which leaves only b from a peer. Alertmanager would not have b, and would have
+ * deleted the group at 1m10s. Alert c is therefore paged after group_wait, as in a new group. */
 static void group_wait_applies_once_only_replicated_alerts_are_left(void **state)
 {
     (void)state;
@@ -530,7 +574,8 @@ static void firing_after_a_failed_resolution_is_paged_again(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "2m10s", .firing = "a" });
 }
 
-/* The receiver has a as firing, and has never heard of b. */
+/* The receiver permanently rejects the flush at 1m10s. The next flush keeps the resolution of a,
+ * which was paged at 10s, and drops that of b, which was never paged. */
 static void rejected_page_drops_the_resolutions_of_unnotified_alerts(void **state)
 {
     (void)state;
@@ -549,6 +594,8 @@ static void rejected_page_drops_the_resolutions_of_unnotified_alerts(void **stat
     EXPECT_NEW_NOTIFICATIONS({ .at = "2m10s", .firing = "c", .resolved = "a" });
 }
 
+/* The flushes fail with a temporary error. Unlike a permanent one, it does not drop the resolution
+ * of b, which was never paged. */
 static void page_that_can_be_retried_keeps_all_resolutions(void **state)
 {
     (void)state;
@@ -567,7 +614,8 @@ static void page_that_can_be_retried_keeps_all_resolutions(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .firing = "c", .resolved = "a, b" });
 }
 
-/* The interval is 30 minutes. Both alerts end at 20s, but b is reported again later. */
+/* The garbage collection interval is 30m. Both alerts end at 20s, and the receiver rejects their
+ * resolutions. The reload at 31m keeps only b, whose resolution was posted again at 2m. */
 static void reload_drops_resolutions_older_than_the_gc_interval(void **state)
 {
     (void)state;
@@ -591,8 +639,9 @@ static void reload_drops_resolutions_older_than_the_gc_interval(void **state)
 
 /* ---- Rule 12: repeated ends ---- */
 
-/* Server 2 has reported the alert since the end that server 1 repeats. The renewal is paged as in
- * Alertmanager, but is not repeated. */
+/* Server 1 of a Prometheus pair says that the alert ended at 15s, but server 2 has reported it as
+ * firing since. As in Alertmanager, the resolution is sent and the next renewal is paged. The
+ * acknowledgement remains, so no repeat follows after 1h. */
 static void repeated_end_is_sent_and_keeps_the_acknowledgement(void **state)
 {
     (void)state;
@@ -610,6 +659,9 @@ static void repeated_end_is_sent_and_keeps_the_acknowledgement(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "1m20s", .firing = "a" });
 }
 
+/* Server 1 repeats a resolution from before server 2 fired the alert. The acknowledgement lasts
+ * only until the report of server 2 expires at 4m. The firing at 5m is therefore unacknowledged,
+ * and is repeated after repeat_interval. */
 static void repeated_end_voids_the_acknowledgement_once_all_reports_expire(void **state)
 {
     (void)state;
@@ -630,7 +682,9 @@ static void repeated_end_voids_the_acknowledgement_once_all_reports_expire(void 
     EXPECT_NEW_NOTIFICATIONS({ .at = "5m10s", .firing = "a" }, { .at = "1h6m10s", .firing = "a" });
 }
 
-/* Alertmanager would have deleted the group, and would create a new one for b. */
+/* Server 1 repeats a resolution from before server 2 fired alert a. After sending it, Alertmanager
+ * would delete the group and create a new one for b. The third notification therefore comes at
+ * 1m20s + group_wait. */
 static void alert_after_a_repeated_end_gets_group_wait(void **state)
 {
     (void)state;

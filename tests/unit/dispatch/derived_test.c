@@ -157,6 +157,8 @@ static void acknowledgement_ends_with_a_muted_resolution(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "1h12m10s", .to = "secondary", .firing = "a" });
 }
 
+/* One server of a Prometheus pair resolves the acknowledged alert, and the flush at 1h30s sends
+ * that. The next firing is a new, unacknowledged incident, which escalates 10m after its page. */
 static void resolution_from_one_server_of_a_pair_voids_the_acknowledgement(void **state)
 {
     (void)state;
@@ -178,6 +180,8 @@ static void resolution_from_one_server_of_a_pair_voids_the_acknowledgement(void 
                              { .at = "1h12m10s", .to = "secondary", .firing = "a" });
 }
 
+/* The first escalation step is due at 10m30s, while the alert is resolved. No flush of the route
+ * sees that resolution, so the step is overdue at 12m, and the second step keeps its time. */
 static void step_due_while_briefly_resolved_is_sent_on_refiring(void **state)
 {
     (void)state;
@@ -268,6 +272,8 @@ static void steps_run_while_the_primary_fails(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "10m30s", .to = "secondary", .firing = "a" });
 }
 
+/* Alert a is acknowledged before the first escalation step, and b before the second. Each receiver
+ * gets the resolutions of only those alerts for which it was paged. */
 static void acknowledgement_stops_steps_and_keeps_the_resolution(void **state)
 {
     (void)state;
@@ -325,6 +331,7 @@ static void silence_postpones_the_steps_and_keeps_their_gaps(void **state)
                              { .at = "1h20m30s", .to = "tertiary", .firing = "a" });
 }
 
+/* The silence lasts from 12m to 19m, between the escalation steps at 10m30s and 20m30s. */
 static void silence_that_ends_before_a_step_postpones_nothing(void **state)
 {
     (void)state;
@@ -390,6 +397,8 @@ static void mute_interval_postpones_the_steps(void **state)
                              { .at = "1h20m30s", .to = "tertiary", .firing = "a" });
 }
 
+/* Alert b is silenced during the flush at 30s, so the primary is not paged for it. It must not
+ * escalate with a, although its silence has ended by then. */
 static void muted_alert_does_not_start_its_steps_with_its_group(void **state)
 {
     (void)state;
@@ -427,6 +436,8 @@ static void inherited_steps_skip_a_route_without_integrations(void **state)
                              { .at = "10m30s", .to = "secondary", .firing = "child" });
 }
 
+/* The route of a inherits the root's escalation steps, that of b disables them, and that of c
+ * replaces them. All steps count from the first pages at 30s. */
 static void children_inherit_steps_unless_they_set_their_own(void **state)
 {
     (void)state;
@@ -567,8 +578,9 @@ static void recurrence_in_a_larger_group_gets_its_overdue_step(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "12m", .to = "secondary", .firing = "a, b" });
 }
 
-/* Server 2 has reported alert a since the end that server 1 repeats. The step leaves a out, and is
- * overdue when a is renewed. */
+/* Server 1 of a Prometheus pair says that alert a ended at 40m, but server 2 has reported it as
+ * firing since. The escalation therefore still counts from 30s. The step at 1h1m30s leaves a out,
+ * and is sent for it as soon as it is renewed. */
 static void repeated_end_does_not_restart_the_steps(void **state)
 {
     (void)state;
@@ -589,7 +601,9 @@ static void repeated_end_does_not_restart_the_steps(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "1h3m20s", .to = "secondary", .firing = "a, b" });
 }
 
-/* Alert a is stale from 10m. */
+/* Alert a is restored from disk and expires at 10m, which makes it stale (neither firing nor
+ * resolved). The escalation step at 10m30s leaves it out, and is sent for it as soon as it is
+ * renewed. */
 static void stale_alert_gets_its_overdue_step_when_it_is_renewed(void **state)
 {
     (void)state;
@@ -684,7 +698,8 @@ static void new_incident_repeats_a_step_whose_resolution_was_muted(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "1h12m10s", .to = "secondary", .firing = "a" });
 }
 
-/* The silence postpones the second step. The first has failed, and the reload retries it. */
+/* The secondary rejects the first escalation step at 10m30s, and a silence postpones the second at
+ * 20m30s. The flush that the reload causes must still retry the first step. */
 static void reached_step_is_still_delivered_after_a_postponement(void **state)
 {
     (void)state;
@@ -796,6 +811,9 @@ static void fallback_is_unused_while_the_primary_recovers_in_time(void **state)
     assert_int_equal(attempts_to("secondary"), 0);
 }
 
+/* The primary fails from 30s, so the fallback receiver gets alert a 2m later. Once the primary has
+ * recovered, the fallback gets neither new alerts nor repeats, but it does get the resolution of
+ * a. */
 static void fallback_takes_over_and_the_primary_is_still_retried(void **state)
 {
     (void)state;
@@ -841,8 +859,9 @@ static void recurrence_reaches_the_fallback_while_the_primary_fails(void **state
     EXPECT_AMONG_NEW_NOTIFICATIONS({ .to = "secondary", .firing = "a" });
 }
 
-/* The primary rejects the page, and the alert is silenced during the retries to the fallback
- * receiver. That gets it long before the next group_interval. */
+/* The primary rejects the page, and the alert is silenced from 31s to 2m11s, during the retries to
+ * the fallback receiver. The fallback must be paged soon after the silence, without waiting for
+ * group_interval. */
 static void fallback_follows_the_end_of_a_silence(void **state)
 {
     (void)state;
@@ -877,6 +896,8 @@ static void fallback_takes_over_during_a_rate_limit(void **state)
     assert_int_equal(attempts_to("primary"), 1);
 }
 
+/* Both the primary and its fallback reject the page permanently, so the tertiary gets it without
+ * either wait of 2m. The next flush tries the primary again. */
 static void permanent_errors_follow_the_chain_at_once(void **state)
 {
     (void)state;
@@ -911,6 +932,9 @@ static void fallback_timer_survives_reloads_and_restarts(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "2m30s", .to = "secondary", .firing = "a" });
 }
 
+/* The escalation to the secondary fails from 10m30s, so its fallback gets alert a 2m later. Alert b
+ * has not been flushed yet and is left out. Attempt 0 is the first page, and attempt 1 the
+ * escalation. */
 static void receiver_of_a_step_uses_its_fallback(void **state)
 {
     (void)state;

@@ -81,6 +81,8 @@ static void alert_exactly_as_old_as_group_wait_still_waits(void **state)
     EXPECT_NEXT_FLUSH("alertname=A", "10s");
 }
 
+/* The three lookups are for a group that does not exist, a route of the configuration before the
+ * reload, and a route index beyond the only route. */
 static void unknown_group_or_route_has_no_next_flush(void **state)
 {
     (void)state;
@@ -150,6 +152,8 @@ static void expired_alert_is_resolved(void **state)
     EXPECT_ATTEMPT(1, .at = "40s", .resolved = "A", .reason = NOTIFY_REASON_ALL_RESOLVED);
 }
 
+/* The alert is paged at 10s and expires at 20s. The receiver rejects the resolution at 40s, so the
+ * group remains until the flush at 70s has sent it. */
 static void failed_flush_keeps_resolved_alerts_for_the_next(void **state)
 {
     (void)state;
@@ -217,6 +221,8 @@ static void repeat_is_sent_at_first_flush_after_repeat_interval(void **state)
     assert_int_equal(replica.sent_count, 3);
 }
 
+/* The flush that is scheduled for 10s runs at 15s. It compares repeat_interval (11s) with its
+ * scheduled time and sends nothing. The repeat comes with the next flush, 10s later. */
 static void repeat_uses_scheduled_time_not_flush_time(void **state)
 {
     (void)state;
@@ -394,6 +400,9 @@ static void start_delay_postpones_first_flush(void **state)
     EXPECT_ATTEMPT(0, .at = "40s", .firing = "A", .reason = NOTIFY_REASON_FIRST);
 }
 
+/* Both groups are paged at 0s (attempts 0 and 1), and are overdue while the unsettled cluster
+ * blocks flushes. When it settles at 3s, only the group with the new alert c notifies, with or
+ * without a reload in between. */
 static void overdue_groups_are_flushed_once_when_cluster_settles(void **state)
 {
     (void)state;
@@ -654,7 +663,8 @@ static size_t inhibited_alerts_count(void)
     return count;
 }
 
-/* Alertmanager has no built-in alerts, so it would notify B. */
+/* TocsinSafeMode is an alert that tocsin itself raises. Alertmanager has no such alerts and would
+ * notify B, so a general inhibit rule must not mute B. */
 static void built_in_alert_does_not_inhibit_by_its_severity(void **state)
 {
     (void)state;
@@ -680,7 +690,8 @@ static void built_in_alert_inhibits_if_the_rule_names_it(void **state)
     assert_int_equal(inhibited_alerts_count(), 1);
 }
 
-/* Neither alert has a namespace. In a common group, B would have to wait for group_interval. */
+/* TocsinSafeMode is an alert that tocsin itself raises, and gets a separate group. Neither alert
+ * has a namespace. In a common group, B would have to wait for group_interval. */
 static void built_in_alert_does_not_delay_a_new_group(void **state)
 {
     (void)state;
@@ -787,6 +798,8 @@ static void expect_timers(struct str records, const struct timer_record *expecte
 #define EXPECT_TIMERS(records, ...)                                                                \
     expect_timers(records, ARRAY_AND_LENGTH(struct timer_record, __VA_ARGS__))
 
+/* The group's timer is journaled when the group is created, after the page at 10s, and when the
+ * resolution at 70s deletes the group. */
 static void timers_are_journaled_except_after_failed_flush(void **state)
 {
     (void)state;
@@ -804,6 +817,8 @@ static void timers_are_journaled_except_after_failed_flush(void **state)
                   { .due_at = "40s", .flushed_before = true }, { .group_deleted = true });
 }
 
+/* The first flush lasts from 0s to 2.5s, so the timer for the second expires during it, at 1s.
+ * Snapshots and the journal must record that time. */
 static void timer_that_expires_during_a_flush_keeps_its_time(void **state)
 {
     (void)state;
@@ -904,7 +919,9 @@ static void restored_timer_is_capped_and_keeps_peer_schedule(void **state)
     }
 }
 
-/* A record without a time means that the group was deleted. */
+/* The group Moved gets its later record, 3s; the record of another route does not affect it. A
+ * record without a time means that the group was deleted, so Deleted starts again with
+ * group_wait. */
 static void last_timer_record_of_each_group_is_restored(void **state)
 {
     (void)state;
@@ -942,6 +959,8 @@ static void restored_timer_at_full_interval_keeps_schedule(void **state)
     EXPECT_NEXT_FLUSH("alertname=A", "60s");
 }
 
+/* The process starts with an alert that is older than group_wait, and a timer for 7s that was saved
+ * under another configuration. `flushes` has the expected times of the first two flushes. */
 static void restart_with_new_config_flushes_like_reload(void **state)
 {
     (void)state;
@@ -1061,6 +1080,9 @@ static void post_steady_alerts(const char *ends_at, const char *pause)
     }
 }
 
+/* The process is down from 1m to 11m. The steady alerts fire throughout. One other alert was
+ * resolved just before the stop, and one is never posted again. Only those two may cause
+ * notifications after the restart. */
 static void restart_after_downtime_notifies_only_changes(void **state)
 {
     (void)state;
@@ -1335,6 +1357,8 @@ static size_t references_to_alerts(void)
     return count;
 }
 
+/* A step is one call of the dispatcher. The test measures its progress in references to alerts:
+ * each group holds one, and each flush that has started holds another. */
 static void step_flushes_or_frees_200_single_alert_groups(void **state)
 {
     (void)state;
@@ -1372,6 +1396,8 @@ static void loading_routes_200_alerts_per_step_before_flushing(void **state)
     assert_int_equal(replica.sent_count, 401);
 }
 
+/* Each reload runs one bounded step of the dispatcher. Six steps do not free all 1500 old groups,
+ * and no new group is built meanwhile. The original timers must survive all six reloads. */
 static void state_of_repeated_reloads_is_freed_in_slices(void **state)
 {
     (void)state;
@@ -1410,6 +1436,8 @@ static void resolved_inhibit_source_is_collected_after_a_reload(void **state)
     assert_int_equal(alert_store_count(replica.alerts), 0);
 }
 
+/* After two posts of a batch have grown all buffers, a third that only extends endsAt must not
+ * allocate memory. */
 static void renewals_allocate_nothing(void **state)
 {
     (void)state;
@@ -1434,6 +1462,8 @@ static void renewals_allocate_nothing(void **state)
     assert_non_null(alerts[0].slot);
 }
 
+/* Each round routes one alert and builds a view, the snapshot that the API reads. Both use arenas,
+ * which must be no fuller after the second round than after the first. */
 static void routing_and_views_do_not_accumulate_memory(void **state)
 {
     (void)state;
@@ -1532,6 +1562,8 @@ static void rejected_alert_is_reported_and_counts_as_processed(void **state)
     assert_int_equal(metrics->processing.buckets[0], 2);
 }
 
+/* The alert Refiring left its group at 40s, and no flush has seen it since it fired again. The
+ * alert Resolved expired at 45s, so alertmanager_alerts does not count it as active. */
 static void refiring_alert_is_unprocessed_resolved_is_uncounted(void **state)
 {
     (void)state;
@@ -1643,6 +1675,8 @@ static void alert_lifecycle_events_are_recorded(void **state)
 
 /* ---- Views, which are the snapshots that the API reads ---- */
 
+/* A view is the snapshot that the API reads. It is reused while only time passes. A silence causes
+ * a new view, and leaves the old one unchanged for its readers. */
 static void view_is_shared_until_state_changes_and_is_immutable(void **state)
 {
     (void)state;
@@ -1698,6 +1732,7 @@ static void view_is_rebuilt_when_time_changes_its_content(void **state)
     assert_int_equal(view_version_at("6s999ms", ALERTS_ONLY), 6); /* The clock steps back. */
 }
 
+/* The view is the cached snapshot that the API reads. Each rebuild increases its version by one. */
 static void view_is_rebuilt_after_group_change_reload_or_silence(void **state)
 {
     (void)state;
@@ -1745,6 +1780,8 @@ static void view_shows_groups_with_sorted_alerts_and_mute_intervals(void **state
     dispatch_view_release(view);
 }
 
+/* The test starts at 00:00, and the group is flushed only then. The view that the API reads must
+ * still drop each mute interval when it ends. */
 static void group_muted_by_changes_without_a_flush(void **state)
 {
     (void)state;
@@ -1890,7 +1927,8 @@ static void view_outlives_the_dispatcher(void **state)
     dispatch_view_release(view);
 }
 
-/* Each renewal of the alert makes the previous view outdated. */
+/* A view is the snapshot that the API reads, and each renewal of the alert causes a new one. The
+ * third view reuses the alert array of the released first one, but must not inherit its groups. */
 static void view_reuses_memory_of_released_view(void **state)
 {
     (void)state;

@@ -90,7 +90,8 @@ static void alert_group_checked_against_many_silences_delays_no_others(void **st
     assert_int_equal(replica.sent[1].notification->alerts_count, 400);
 }
 
-/* Long label values make the matching so costly that the flushes queue for it, by receiver. */
+/* Long label values make silence matching so costly that the flushes queue for it, by receiver. The
+ * alert Probe goes to "secondary", so it must not wait for the 40 groups of "primary". */
 static void costly_matching_for_one_receiver_does_not_block_another(void **state)
 {
     (void)state;
@@ -148,6 +149,8 @@ static void reload_during_costly_matching_loses_no_group(void **state)
     assert_int_equal(attempts_to("primary"), GROUPS);
 }
 
+/* Ten groups with 200-byte label values queue for costly silence matching. The clock then jumps
+ * past their flush timeout of 1m. A later flush must notify each of them exactly once. */
 static void flush_that_times_out_in_the_costly_queue_is_repeated(void **state)
 {
     (void)state;
@@ -216,6 +219,8 @@ static void flushes_inhibited_after_a_hold_leave_the_costly_queue(void **state)
     assert_int_equal(attempts_to("secondary"), 0);
 }
 
+/* Matching 400 alerts against 300 regular expression silences must be spread over many calls, so
+ * that an API request does not block notifications. */
 static void alert_snapshot_for_api_is_prepared_in_bounded_steps(void **state)
 {
     (void)state;
@@ -269,7 +274,9 @@ static void first_flush_does_not_queue_behind_later_flushes_of_its_route(void **
     EXPECT_ATTEMPT(900, .firing = "new");
 }
 
-/* A post waits for all events before it, so these must stay short during a storm. */
+/* 2000 groups are due, and one step of the dispatcher has flushed some of them. Posting alerts must
+ * not flush any more: a post waits for all events before it, so these must stay short during a
+ * storm. */
 static void event_does_not_work_on_the_backlog_of_flushes(void **state)
 {
     (void)state;
@@ -287,6 +294,8 @@ static void event_does_not_work_on_the_backlog_of_flushes(void **state)
     assert_int_equal(attempts_to("primary"), 2000);
 }
 
+/* 400 routes each have a group of the same 100 alerts, and all are in or due for their second
+ * flush. The first page of the new alert Probe must not wait for that backlog. */
 static void first_flush_passes_large_later_flushes_of_many_routes(void **state)
 {
     (void)state;
@@ -303,6 +312,9 @@ static void first_flush_passes_large_later_flushes_of_many_routes(void **state)
     expect_prompt_notification_of("alertname=Probe");
 }
 
+/* First flushes have priority. At 1m, 4000 of them are due together with the second flush of the
+ * Probe group, which goes to "secondary". That flush must be sent by the time an eighth of the
+ * others are. */
 static void later_flush_is_not_starved_by_first_flushes(void **state)
 {
     (void)state;
@@ -359,7 +371,8 @@ static void previous_routes_notify_while_a_reload_is_prepared(void **state)
     assert_int_equal(groups_count(), 500 + 1);
 }
 
-/* AddressSanitizer detects a leak of either configuration. */
+/* The expensive routes keep the first reload unfinished when a second replaces it. The second is
+ * still unfinished at teardown. AddressSanitizer detects a leak of either configuration. */
 static void reload_in_preparation_can_be_replaced_or_abandoned(void **state)
 {
     (void)state;
@@ -387,6 +400,8 @@ static void rank_is_unknown_without_a_configuration(void **state)
     assert_int_equal(rank_of("alertname=A").kind, ALERT_RANK_UNKNOWN);
 }
 
+/* The rank decides which new alerts are rejected first when memory is short. An alert ranks as
+ * muted if its receiver has no integrations, if it is silenced, or if it is inhibited. */
 static void rank_reflects_whether_the_alert_would_be_notified(void **state)
 {
     (void)state;
@@ -401,6 +416,7 @@ static void rank_reflects_whether_the_alert_would_be_notified(void **state)
     assert_int_equal(rank_of("severity=warning").kind, ALERT_RANK_MUTED);
 }
 
+/* When memory is short, alerts with the protected rank are the last to be rejected. */
 static void inhibition_sources_and_missed_heartbeats_are_protected(void **state)
 {
     (void)state;
@@ -473,6 +489,8 @@ static void budget_is_charged_for_a_group_until_it_ends(void **state)
     assert_in_range(budget_used_bytes() - ungrouped_bytes, 0, ALERT_GROUP_BYTES / 10);
 }
 
+/* A reload deletes the groups and then rebuilds them. Their memory must stay charged to the budget
+ * in between, or new alerts could take it. */
 static void budget_for_groups_is_unchanged_during_and_after_a_reload(void **state)
 {
     (void)state;
@@ -512,7 +530,10 @@ static size_t copies_after_firing(const char *labels, const char *ends_at)
     return budget_used_bytes() / TEXT_BYTES;
 }
 
-/* Each alert is stored once, and rendering a group takes two more copies of its alerts. */
+/* Each call fires a 100 kB alert and returns the memory budget's use in units of that size. The
+ * expected value is the number of stored alerts, plus two for each alert of the largest group, for
+ * rendering its notification. The blackhole group is never rendered, and the group of team b ends
+ * at 10s. */
 static void budget_reserves_one_rendering_of_the_largest_group(void **state)
 {
     (void)state;

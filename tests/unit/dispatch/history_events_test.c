@@ -72,6 +72,8 @@ static void history_records_due_group_only_if_it_gained_alerts(void **state)
                         { .at = "70s", .kind = HISTORY_DUE, .alerts_count = 3 });
 }
 
+/* The escalation step is due one minute after the first flush at 10s. Its event counts only the
+ * unacknowledged alert, and later flushes add no event. */
 static void history_records_due_step_once_with_unacknowledged_alerts(void **state)
 {
     (void)state;
@@ -133,6 +135,8 @@ static void firing_alert_last_recorded_as_resolved_is_recorded_again(void **stat
     EXPECT_HISTORY_FROM("21s", { .at = "40s", .kind = HISTORY_FIRING, .alert = "a" });
 }
 
+/* Alert a is silenced from 4s on by the fixture's user "me", and c inhibits b from 0s on. The flush
+ * at 10s records both causes with their ages. Those at 40s and 70s add nothing. */
 static void history_records_once_why_an_alert_is_muted(void **state)
 {
     (void)state;
@@ -161,6 +165,8 @@ static void history_records_once_why_an_alert_is_muted(void **state)
                           .text = "by an inhibition rule, because of Alert on name=c" });
 }
 
+/* The child route, whose group key is "{}/{}:{}", is always muted. It inherits the fixture's
+ * receiver "primary". */
 static void history_names_the_time_interval_that_mutes_an_alert(void **state)
 {
     (void)state;
@@ -202,6 +208,8 @@ static void history_records_at_most_1000_muted_alerts_per_flush(void **state)
                                  .text = "for primary by the time interval always" });
 }
 
+/* The alert began an hour ago, so its group is flushed at once without group_wait. Two silences of
+ * the fixture's user "me" match it, and the event names the one with the lower ID. */
 static void history_events_have_full_alert_age_and_lowest_silence_id(void **state)
 {
     (void)state;
@@ -223,6 +231,8 @@ static void history_events_have_full_alert_age_and_lowest_silence_id(void **stat
                           .text = FORMAT("by silence %.*s of me", STR_ARG(lowest_id)) });
 }
 
+/* The route is always muted, but its only alert arrives resolved. The history has the flush
+ * (HISTORY_DUE) and no HISTORY_MUTED event. */
 static void resolved_alert_is_not_recorded_as_muted(void **state)
 {
     (void)state;

@@ -61,6 +61,8 @@ static void expect_sorted(struct members *members, size_t count)
     assert_null(group_members_next(members, &cursor));
 }
 
+/* Adds and removes random alerts, with is_member as the model. The set must end up sorted and have
+ * exactly the alerts of the model. */
 static void group_alerts_stay_sorted_under_churn(void **state)
 {
     (void)state;

@@ -28,7 +28,8 @@ static void silenced_alert_is_resolved_once(void **state)
     assert_int_equal(groups_count(), 0);
 }
 
-/* Only the third webhook gets the resolution. */
+/* All three webhooks get the firing alert. The first two opt out of its silenced resolution, so
+ * only the third, which inherits the receiver's mute_action, gets it. */
 static void integration_overrides_its_receiver(void **state)
 {
     (void)state;
@@ -48,6 +49,8 @@ static void integration_overrides_its_receiver(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "110s", .resolved = "a" });
 }
 
+/* Alert b has its own group and inhibits a from 20s on. Because of mute_action, the next flush of
+ * a's group, at 110s, still sends the resolution. */
 static void inhibited_alert_is_resolved(void **state)
 {
     (void)state;
@@ -113,6 +116,7 @@ static void alert_that_was_never_notified_has_no_effect(void **state)
     EXPECT_NO_NEW_NOTIFICATIONS();
 }
 
+/* The resolution of the silenced alert a is sent in the same notification as the firing alert b. */
 static void resolution_accompanies_the_unmuted_alerts(void **state)
 {
     (void)state;
@@ -392,6 +396,8 @@ static void retry_does_not_resolve_an_alert_that_fires_again(void **state)
     EXPECT_NO_NEW_NOTIFICATIONS();
 }
 
+/* The escalation steps are due at 40s and 100s. The alert is silenced and resolved at 50s, so the
+ * second step never notifies, and "secondary" gets one resolution instead of two. */
 static void only_notified_steps_get_the_resolution(void **state)
 {
     (void)state;
@@ -412,6 +418,8 @@ static void only_notified_steps_get_the_resolution(void **state)
                              { .at = "110s", .to = "secondary", .resolved = "a" });
 }
 
+/* "primary" fails from the first flush at 10s on, so its fallback is paged 30s later. The fallback
+ * has its own mute_action, and so gets the resolution despite the silence. */
 static void fallback_gets_the_resolution(void **state)
 {
     (void)state;

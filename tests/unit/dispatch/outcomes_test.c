@@ -18,6 +18,9 @@ struct report {
     const struct incident_record *latest; /* The one that began last. */
 };
 
+/* Rebuilds the incidents from the history, and counts their outcomes. The destination with the
+ * strongest evidence decides each one. Incidents that are neither notified nor ended are
+ * skipped. */
 static struct report read_report(void)
 {
     struct incident_set set;
@@ -81,7 +84,7 @@ static int64_t latest_delay_ms(void)
 }
 
 /* Returns tocsin_incidents_total for the webhook of a receiver. */
-static uint64_t counted(const char *receiver, const char *outcome)
+static uint64_t incidents_total(const char *receiver, const char *outcome)
 {
     const struct str labels[] = { str_c(receiver), STR("webhook"), str_c(outcome) };
     return counter_get(
@@ -95,6 +98,8 @@ static wall_ms unix_ms_at(const char *time)
 
 /* ---- One replica ---- */
 
+/* An incident is one firing of an alert. The first is sent three times in its nine hours. The alert
+ * then fires again, which is a second incident. */
 static void each_notified_incident_counts_once_despite_repeats(void **state)
 {
     (void)state;
@@ -111,6 +116,7 @@ static void each_notified_incident_counts_once_despite_repeats(void **state)
     EXPECT_OUTCOMES(.notified = 2);
 }
 
+/* The alert arrives at 0s. It is delivered at 31s, after group_wait and the response time. */
 static void notified_outcome_has_its_times_in_history_and_metrics(void **state)
 {
     (void)state;
@@ -191,6 +197,9 @@ static void unsent_incident_that_refires_during_its_flush_counts_twice(void **st
     EXPECT_OUTCOMES(.notified = 2, .missed = 1);
 }
 
+/* Each case fires an alert that is muted in a different way until it ends. The critical alert is
+ * the source of the inhibition. It counts as muted too, because it is routed to "blackhole", a
+ * receiver without integrations. */
 static void muted_incident_is_recorded_at_its_end_with_the_cause(void **state)
 {
     (void)state;
@@ -240,6 +249,8 @@ static void large_notification_covers_all_but_truncated_alerts(void **state)
     EXPECT_OUTCOMES(.notified = 2990, .muted = 10);
 }
 
+/* The resolved alert a takes one of the two places. Alert b is notified, and c is cut off, which
+ * counts as muted. */
 static void resolved_alerts_count_towards_max_alerts(void **state)
 {
     (void)state;
@@ -255,7 +266,8 @@ static void resolved_alerts_count_towards_max_alerts(void **state)
     EXPECT_OUTCOMES(.notified = 1, .muted = 1); /* Only a and b were sent. */
 }
 
-/* The alert ends before the second step. */
+/* The alert ends before the second step. Its record therefore has two deliveries: to the route's
+ * own receiver, "primary", and to the first step. */
 static void escalation_step_has_an_outcome_only_if_it_was_reached(void **state)
 {
     (void)state;
@@ -269,8 +281,8 @@ static void escalation_step_has_an_outcome_only_if_it_was_reached(void **state)
     EXPECT_OUTCOMES(.notified = 1);
     ASSERT_STR(latest_outcome()->to->integration, "primary/webhook[0]");
     assert_int_equal(latest_record()->deliveries_count, 2);
-    assert_int_equal(counted("secondary", "notified"), 1);
-    assert_int_equal(counted("tertiary", "missed"), 0);
+    assert_int_equal(incidents_total("secondary", "notified"), 1);
+    assert_int_equal(incidents_total("tertiary", "missed"), 0);
 }
 
 /* The second alert fires and ends while the page for the first is being retried. It is never
@@ -317,6 +329,9 @@ static void start_outage(enum send_outcome outcome)
     primary_receiver.outcome = outcome;
 }
 
+/* Both alerts end while their notification is being retried. The built-in alert
+ * TocsinNotificationsFailing then names the receiver once, for five minutes after the last
+ * failure. */
 static void failed_incident_warns_for_five_minutes(void **state)
 {
     (void)state;
@@ -340,6 +355,8 @@ static void failed_incident_warns_for_five_minutes(void **state)
     assert_int_equal(failing_receivers().n, 0);
 }
 
+/* The flushes at 30s and 5m30s fail, which raises TocsinNotificationsFailing for the receiver. The
+ * flush at 10m30s delivers the alert, and the warning expires. */
 static void five_minutes_of_failures_warn(void **state)
 {
     (void)state;
@@ -375,6 +392,8 @@ static void any_failure_extends_a_warning(void **state)
     assert_int_equal(failing_receivers().n, 1);
 }
 
+/* Two failures of group A, five minutes apart, would raise TocsinNotificationsFailing. The delivery
+ * of B at 1m30s shows that the receiver has worked in between. */
 static void success_between_two_failures_prevents_the_warning(void **state)
 {
     (void)state;
@@ -428,6 +447,7 @@ static void builtin_alerts_raise_no_warning(void **state)
 
 /* ---- Peers ---- */
 
+/* Tells the dispatcher that its only peer has been declared dead and is unreachable. */
 static void lose_peer(void)
 {
     const struct sender_member self = { .name = STR("self") };
@@ -455,6 +475,8 @@ static void late_delivery_by_a_peer_counts(void **state)
     EXPECT_OUTCOMES(.notified = 1, .missed = 1);
 }
 
+/* The alert ends within group_wait, so only the peer sends it. `crossed` means that another replica
+ * notified the group while the peer's request was in progress. */
 static void page_of_a_peer_counts_although_it_crossed_another_notification(void **state)
 {
     (void)state;
@@ -489,8 +511,8 @@ static void page_of_a_peer_counts_for_an_incident_that_began_in_the_peer_wait(vo
     EXPECT_OUTCOMES(.notified = 2);
 }
 
-/* A peer may retry for group_interval after its peer wait of 15s, and its log entry gets 5s to
- * arrive. */
+/* The alert ends unsent at 10s. A peer may retry for group_interval after its peer wait of 15s, and
+ * its log entry gets 5s to arrive. The outcome is thus unknown until 5m30s. */
 static void unsent_incident_is_settled_when_no_peer_can_still_send_it(void **state)
 {
     (void)state;
@@ -508,6 +530,8 @@ static void unsent_incident_is_settled_when_no_peer_can_still_send_it(void **sta
     EXPECT_OUTCOMES(.missed = 1);
 }
 
+/* A peer has sent an earlier firing of the alert, but no resolution. The new firing looks like a
+ * duplicate and is never sent, so it counts as missed. */
 static void notification_before_the_incident_does_not_count(void **state)
 {
     (void)state;
@@ -615,7 +639,9 @@ static void false_resolution_by_a_peer_does_not_begin_a_new_incident(void **stat
     EXPECT_OUTCOMES(.notified = 1);
 }
 
-/* An Alertmanager peer has sent the resolution, but no flush of tocsin has found it. */
+/* The alert ends at 1m and fires again at 3m, between the local flushes at 30s and 5m30s. Only a
+ * flush that finds it resolved ends an incident, so a peer's resolution does not start a second
+ * one. */
 static void flap_between_two_flushes_continues_the_incident(void **state)
 {
     (void)state;
@@ -685,6 +711,8 @@ static void restart_with_history(void)
     reload_same_config();
 }
 
+/* The alert is notified before the restart, and the history keeps that one outcome. The counter
+ * tocsin_incidents_total starts again at 0, and must stay there. */
 static void restart_and_reload_count_nothing_twice(void **state)
 {
     (void)state;
@@ -699,9 +727,11 @@ static void restart_and_reload_count_nothing_twice(void **state)
     run_until("2h");
 
     EXPECT_OUTCOMES(.notified = 1);
-    assert_int_equal(counted("primary", "notified"), 0);
+    assert_int_equal(incidents_total("primary", "notified"), 0);
 }
 
+/* The alert fires a second time just before the restart. The history has the notification of its
+ * first firing, which must not keep the second from being recorded separately. */
 static void outcome_of_an_earlier_incident_is_not_restored_for_a_new_one(void **state)
 {
     (void)state;
@@ -744,6 +774,7 @@ static void restored_incident_that_ended_without_an_outcome_is_unknown(void **st
     EXPECT_OUTCOMES(.unknown = 1);
 }
 
+/* The reload happens during group_wait. The notification that follows must still be recorded. */
 static void reload_keeps_the_open_incidents_of_a_remaining_route(void **state)
 {
     (void)state;
@@ -757,6 +788,8 @@ static void reload_keeps_the_open_incidents_of_a_remaining_route(void **state)
     EXPECT_OUTCOMES(.notified = 1);
 }
 
+/* A reload replaces the receiver during group_wait. The alert's record must list only the new
+ * receiver, and no missed delivery to the old one. */
 static void route_that_is_removed_before_its_flush_has_no_outcome(void **state)
 {
     (void)state;
@@ -772,6 +805,9 @@ static void route_that_is_removed_before_its_flush_has_no_outcome(void **state)
     ASSERT_STR(latest_outcome()->to->integration, "secondary/webhook[0]");
 }
 
+/* The alert is delivered after group_wait and the fixture's response time of 2ms. It is then
+ * silenced, and the whole history is deleted. The event written at its end must repeat the
+ * delivery. */
 static void page_is_on_record_after_the_history_has_dropped_it(void **state)
 {
     (void)state;
@@ -788,6 +824,8 @@ static void page_is_on_record_after_the_history_has_dropped_it(void **state)
     assert_int_equal(latest_outcome()->notified_at, unix_ms_at("30s2ms"));
 }
 
+/* The alert started ten hours before this replica's history. It may have been notified in that
+ * time, so it does not count as muted. */
 static void silenced_incident_from_before_the_records_is_unknown(void **state)
 {
     (void)state;
@@ -801,7 +839,9 @@ static void silenced_incident_from_before_the_records_is_unknown(void **state)
     EXPECT_OUTCOMES(.unknown = 1);
 }
 
-/* Both brief alerts fire and end between the flushes at 30s and 5m30s. */
+/* Two alerts fire and end between the flushes at 30s and 5m30s. They count as missed, although a
+ * silence and an inhibition match them from 3m on. The first and the critical alert are
+ * notified. */
 static void muting_that_begins_after_the_end_does_not_hide_a_miss(void **state)
 {
     (void)state;
@@ -821,7 +861,8 @@ static void muting_that_begins_after_the_end_does_not_hide_a_miss(void **state)
     EXPECT_OUTCOMES(.notified = 2, .missed = 2);
 }
 
-/* A crash during that wait must not lose the incident. */
+/* The record stays open for over a group_interval after the alert ends, in case a peer sends it. It
+ * must be in the history before then, so that a crash does not lose it. */
 static void muted_incident_is_recorded_before_the_wait_for_peers(void **state)
 {
     (void)state;
@@ -836,6 +877,9 @@ static void muted_incident_is_recorded_before_the_wait_for_peers(void **state)
     EXPECT_OUTCOMES(.muted = 1);
 }
 
+/* Both alerts end within group_wait, so this replica sends neither. The unreachable peer may have
+ * sent A, whose outcome is unknown. B fires after the peer has returned, and is certainly
+ * missed. */
 static void no_miss_is_claimed_during_a_partition(void **state)
 {
     (void)state;
@@ -858,6 +902,9 @@ static void no_miss_is_claimed_during_a_partition(void **state)
 
 /* ---- Routes ---- */
 
+/* "blackhole" has no integrations. Watchdog is routed there on purpose, and counts as muted. A and
+ * B, whose severity has the wrong case, only get it as the default and count as missed. No attempt
+ * has failed, so no receiver is reported as failing. */
 static void empty_receiver_is_a_miss_unless_a_child_route_names_it(void **state)
 {
     (void)state;
@@ -877,6 +924,7 @@ static void empty_receiver_is_a_miss_unless_a_child_route_names_it(void **state)
     assert_int_equal(failing_receivers().n, 0);
 }
 
+/* Every attempt from 30s on gets status 500. A failure time after 2m must be that of a retry. */
 static void group_knows_its_latest_retry(void **state)
 {
     (void)state;
@@ -895,7 +943,9 @@ static void group_knows_its_latest_retry(void **state)
 
 /* ---- Events ---- */
 
-/* The fields follow the fingerprint, as in docs/developers/formats/history.md. */
+/* The first case is valid, and each other has one defect. The payload is a fingerprint of zeros
+ * followed by one byte for each field of docs/developers/formats/history.md. `began` counts back
+ * from the time of the event. */
 static void malformed_outcome_event_is_rejected(void **state)
 {
     (void)state;

@@ -104,6 +104,8 @@ static void group_by_is_sorted_inherited_and_overridden(void **state)
     assert_int_equal(empty->group_by_count, 0);
 }
 
+/* YAML's merge key "<<" sets group_by to the wildcard first. The explicit empty list must clear
+ * it. */
 static void empty_group_by_overrides_merged_wildcard(void **state)
 {
     (void)state;
@@ -113,6 +115,7 @@ static void empty_group_by_overrides_merged_wildcard(void **state)
     assert_false(route_tree_at(tree, 0)->group_by_all);
 }
 
+/* The expected labels are those of the root, of its child without labels, and of the two leaves. */
 static void route_labels_are_merged_over_those_of_the_parent(void **state)
 {
     (void)state;
@@ -164,6 +167,8 @@ static void routes_have_keys_ids_and_parents(void **state)
     }
 }
 
+/* The key has the alert's group_by labels, sorted and escaped. It omits one that the alert
+ * lacks. */
 static void group_key_is_route_key_and_label_set(void **state)
 {
     (void)state;
@@ -181,7 +186,9 @@ static void group_key_is_route_key_and_label_set(void **state)
     buf_deinit(&key);
 }
 
-/* These keys are stored in the notification log, so they must not change. */
+/* The root route sends to "primary". Its fallback and each escalation step become internal routes,
+ * and `use` distinguishes two steps with the same receiver. These keys are stored in the
+ * notification log, so they must not change. */
 static void escalation_steps_and_fallbacks_have_keys_of_their_own(void **state)
 {
     (void)state;
@@ -258,6 +265,8 @@ static void routing_tree_outlives_its_configuration(void **state)
     assert_true(matcher_matches_value(&child->matchers.v[0], STR("db")));
 }
 
+/* The configuration is valid, but the list of receivers or time intervals (windows) that is passed
+ * to the route compiler lacks a name that it uses. */
 static void route_with_unknown_receiver_or_time_interval_is_an_error(void **state)
 {
     (void)state;
@@ -452,12 +461,15 @@ static uint64_t matching_steps_with_teams(size_t teams)
     return steps;
 }
 
+/* All siblings match env=prod, and each matches its own team. With an index on team, the cost of
+ * routing does not grow with their number. */
 static void siblings_are_indexed_by_the_matcher_in_which_they_differ(void **state)
 {
     (void)state;
     assert_int_equal(matching_steps_with_teams(100), matching_steps_with_teams(10));
 }
 
+/* Both children, which are the routes 1 and 2, match every alert. */
 static void match_counts_all_routes_but_stores_at_most_max(void **state)
 {
     (void)state;
@@ -542,6 +554,8 @@ static struct err expect_config_error(const char *yaml, const char *message)
     return err;
 }
 
+/* Each setting is added to a valid root route. The fixture defines the receiver "pager" and the
+ * time interval "night", but nothing named x or y. */
 static void route_errors_match_alertmanager(void **state)
 {
     (void)state;
@@ -648,7 +662,7 @@ static void fallback_needs_a_receiver_and_a_positive_delay(void **state)
         struct config *config;
         struct err err = { 0 };
 
-        assert_false(config_load(str_c(yaml), &options, &config, NULL, &err));
+        assert_false(config_load(str_c(yaml), &options, &config, /*notices=*/NULL, &err));
 
         assert_non_null(strstr(err.text, cases[i].error));
     }
@@ -699,6 +713,8 @@ static void invalid_heartbeat_is_rejected(void **state)
         expect_config_error(config_with_heartbeats(cases[i].entries), cases[i].error);
 }
 
+/* The names consist of 128 and 129 zeros. All invalid names get the same error, of which only the
+ * end is compared. */
 static void heartbeat_name_has_at_most_128_bytes(void **state)
 {
     (void)state;

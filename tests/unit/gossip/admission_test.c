@@ -73,6 +73,8 @@ static void ack_challenge(const char *name)
 
 /* ---- New nodes ---- */
 
+/* The first UNVERIFIED_BURST new nodes are admitted unchecked. The others must ack a ping, which
+ * forged nodes never do. */
 static void flood_of_new_nodes_admits_only_the_burst(void **state)
 {
     (void)state;
@@ -81,6 +83,8 @@ static void flood_of_new_nodes_admits_only_the_burst(void **state)
     assert_int_equal(admitted_nodes(), UNVERIFIED_BURST);
 }
 
+/* After the flood, a new node becomes a member only when it acks a verification ping
+ * (challenge). */
 static void real_node_after_a_flood_joins_when_it_acks(void **state)
 {
     (void)state;
@@ -98,6 +102,8 @@ static void real_node_after_a_flood_joins_when_it_acks(void **state)
     assert_int_equal(count_effects(GOSSIP_MEMBER_JOINED), 1);
 }
 
+/* "late" must ack a verification ping to join. An attacker who cannot see that ping tries the low
+ * sequence numbers that a counter would produce. */
 static void ack_with_guessed_sequence_number_admits_no_node(void **state)
 {
     (void)state;
@@ -123,6 +129,8 @@ static void ack_with_sequence_zero_admits_no_node(void **state)
     assert_int_equal(admitted_nodes(), UNVERIFIED_BURST);
 }
 
+/* Only the first UNVERIFIED_BURST forged nodes become members. Every alive message that is sent
+ * must be about one of them or about the local node. */
 static void unverified_nodes_are_not_gossiped(void **state)
 {
     (void)state;
@@ -152,6 +160,8 @@ static void admission_budget_refills_every_10s_up_to_burst(void **state)
     assert_int_equal(admitted_nodes(), UNVERIFIED_BURST + 1);
 }
 
+/* One verification ping (challenge) is sent per interval, in the order a, c, b. last_challenge_to()
+ * returns 0 for a node that has not been pinged. */
 static void challenges_are_paced_with_the_newest_node_first(void **state)
 {
     (void)state;
@@ -187,6 +197,7 @@ static void ack_admits_only_the_challenged_node(void **state)
     assert_false(is_known("d"));
 }
 
+/* An announcement causes no second verification ping (challenge) until the first has timed out. */
 static void repeated_announcement_is_challenged_again_after_5s(void **state)
 {
     (void)state;
@@ -224,6 +235,8 @@ static void full_waiting_list_evicts_oldest_node(void **state)
     assert_int_equal(record_of("oldest").state, GOSSIP_ALIVE);
 }
 
+/* New nodes wait in a list, indexed by admission.by_name, until they ack a ping. After "a" has done
+ * so, the list must hold its full capacity without an eviction. */
 static void verified_node_frees_its_waiting_slot(void **state)
 {
     (void)state;
@@ -315,6 +328,8 @@ static void report_move(const char *name)
     receive_alive(name, .addr = NEW_ADDRESS, .incarnation = 2);
 }
 
+/* A forged report says that "b" has left and returned at NEW_ADDRESS. The local node pings the old
+ * address, and the ack shows that "b" is still there. */
 static void move_is_ignored_if_old_address_responds(void **state)
 {
     (void)state;
@@ -331,6 +346,8 @@ static void move_is_ignored_if_old_address_responds(void **state)
     assert_addr_equal(record_of("b").addr, OLD_ADDRESS);
 }
 
+/* "b" is reported to have left and returned at NEW_ADDRESS. It stays in the state "gone" until
+ * three pings to its old address have timed out. */
 static void move_is_applied_after_three_pings_without_ack(void **state)
 {
     (void)state;
@@ -348,6 +365,8 @@ static void move_is_applied_after_three_pings_without_ack(void **state)
     assert_addr_equal(record_of("b").addr, NEW_ADDRESS);
 }
 
+/* While three pings to the old address verify the move to NEW_ADDRESS, a third address is
+ * announced. It must neither cause more pings nor replace the pending address. */
 static void second_move_during_verification_is_ignored(void **state)
 {
     (void)state;
@@ -375,6 +394,8 @@ static void move_is_cancelled_when_node_returns_at_old_address(void **state)
     assert_int_equal(counter_get(&local.stats.name_conflicts), 0);
 }
 
+/* memberlist ignores bytes after the six protocol versions. The old address acks no ping, so the
+ * move is applied as usual. */
 static void move_with_overlong_version_field_is_verified(void **state)
 {
     (void)state;
@@ -388,6 +409,8 @@ static void move_with_overlong_version_field_is_verified(void **state)
     assert_addr_equal(record_of("b").addr, NEW_ADDRESS);
 }
 
+/* The reported move queues gossip about "b", and causes a verification ping (challenge) to its old
+ * address. Unlike other pings, this one must not share its packet with queued gossip. */
 static void challenge_carries_no_piggybacked_messages(void **state)
 {
     (void)state;

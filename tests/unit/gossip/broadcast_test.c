@@ -80,6 +80,7 @@ static void local_update_is_retransmitted_twice(void **state)
     assert_int_equal(queued_updates(), 0);
 }
 
+/* An update is transmitted three times. None of these is used up while the node is alone. */
 static void update_without_members_stays_queued(void **state)
 {
     (void)state;
@@ -130,6 +131,8 @@ static void part_of_700_bytes_goes_by_packet(void **state)
     expect_updates_per_member(1);
 }
 
+/* A Part is the encoded key and data of an update. This one has 701 bytes, so each of the three
+ * members is dialled instead of getting a packet. */
 static void part_over_700_bytes_goes_by_tcp(void **state)
 {
     (void)state;
@@ -145,6 +148,8 @@ static void part_over_700_bytes_goes_by_tcp(void **state)
 
 /* ---- Bursts ---- */
 
+/* The first record is sent at once. The other 39 form a batch that fits into GOSSIP_DIRECT_PACKETS
+ * packets for each of the three members, so TCP is not needed. */
 static void small_burst_uses_several_packets(void **state)
 {
     (void)state;
@@ -231,6 +236,8 @@ static void batch_fills_each_packet_to_its_limits(void **state)
     }
 }
 
+/* The transport is chosen for each key of a batch. The silences ("sil") are just too large for UDP
+ * and cause a dial, while the notification log record ("nfl") still goes in a packet. */
 static void batch_uses_tcp_only_for_the_key_over_four_packets(void **state)
 {
     (void)state;
@@ -267,7 +274,8 @@ static void records_of_one_key_are_split_at_256_kib(void **state)
     assert_int_equal(counter_with_label(local.stats.oversized_sent, "sil"), 2);
 }
 
-/* Alertmanager would relay a separate Part of up to 700 bytes to its peers. */
+/* The records of one key are normally split into TCP transfers at 256 KiB. The last 700 bytes stay
+ * in the first transfer, because Alertmanager would relay so small a message to its peers. */
 static void small_remainder_is_not_split_off(void **state)
 {
     (void)state;
@@ -301,7 +309,8 @@ static void full_batch_is_flushed_immediately(void **state)
     assert_int_equal(ms_to_deadline(), GOSSIP_INTERVAL_MS); /* No further flush is due. */
 }
 
-/* Each record takes 1 MiB with its key, so the 32nd reaches the size limit of a batch. */
+/* Each record takes 1 MiB with its key, so the 32nd reaches the size limit of a batch. The next
+ * deadline shows whether a batch still waits for its flush timer. */
 static void batch_of_32_mib_is_flushed_immediately(void **state)
 {
     (void)state;
@@ -316,7 +325,7 @@ static void batch_of_32_mib_is_flushed_immediately(void **state)
     assert_int_equal(ms_to_deadline(), GOSSIP_INTERVAL_MS); /* No further flush is due. */
 }
 
-/* The leak checker verifies the result. */
+/* The three updates are still waiting in a batch. The test fails through the leak checker. */
 static void unflushed_updates_are_freed_with_the_node(void **state)
 {
     (void)state;
@@ -481,6 +490,8 @@ static void expect_packet_content_within_limits(size_t packet_index)
     assert_true(bytes <= GOSSIP_PACKET_BUDGET);
 }
 
+/* The updates have 0 to 2 bytes of data, so their framing takes most of a packet. Each packet of
+ * three gossip ticks must stay within the limits on bytes and on the number of messages. */
 static void many_tiny_updates_respect_size_and_part_limits(void **state)
 {
     (void)state;
@@ -499,6 +510,8 @@ static void many_tiny_updates_respect_size_and_part_limits(void **state)
     }
 }
 
+/* Every packet starts with the cluster label, which has its maximum length here. The peer's
+ * announcement needs the label too, or it would be dropped. */
 static void label_reduces_the_room_in_a_packet(void **state)
 {
     (void)state;
@@ -548,6 +561,8 @@ static void ack_is_filled_with_membership_and_then_updates(void **state)
     assert_int_equal(count_sent(MSG_USER), 2);
 }
 
+/* The ack of a ping carries queued gossip. The node's own alive message and the two updates exceed
+ * the packet by one byte, so one update is left out. */
 static void update_one_byte_too_long_is_not_piggybacked(void **state)
 {
     (void)state;
@@ -574,6 +589,7 @@ static void queue_over_its_limit_is_pruned_to_4096_updates(void **state)
     assert_int_equal(counter_get(&local.stats.messages_pruned), GOSSIP_QUEUE_MAX + 1 - 4096);
 }
 
+/* Without peers, nothing leaves the queue. Each round adds one update for the timer to remove. */
 static void queue_is_pruned_to_4096_updates_every_15_minutes(void **state)
 {
     (void)state;
@@ -605,6 +621,8 @@ static void tocsin_key_is_sent_once_to_tocsin_members_only(void **state)
     assert_int_equal(count_sent(MSG_USER), 1);
 }
 
+/* The message needs TCP. The other two members are Alertmanagers, which do not understand its
+ * key. */
 static void large_tocsin_message_dials_tocsin_members_only(void **state)
 {
     (void)state;
@@ -750,6 +768,7 @@ static void tocsin_broadcast_uses_a_packet_if_it_fits(void **state)
     expect_only_effect(GOSSIP_DIAL);
 }
 
+/* The message would fit into a packet, but `reliable` requires TCP. */
 static void reliable_message_uses_a_stream(void **state)
 {
     (void)state;
@@ -801,6 +820,8 @@ static void messages_without_fields_are_not_malformed(void **state)
     assert_int_equal(counter_get(&local.stats.packets_dropped_bad), 0);
 }
 
+/* The update starts with protobuf field 3, although only 1 (key) and 2 (data) are defined. `full`
+ * would mark it as part of a full state exchange. */
 static void update_with_unknown_field_is_delivered_and_counted(void **state)
 {
     (void)state;
@@ -812,6 +833,8 @@ static void update_with_unknown_field_is_delivered_and_counted(void **state)
     assert_int_equal(counter_get(&local.stats.packets_dropped_bad), 0);
 }
 
+/* The framing is the message type (1 byte), the key field (3) and the header of the data field
+ * (4). */
 static void datagram_over_64_kib_is_dropped(void **state)
 {
     (void)state;
@@ -840,6 +863,7 @@ static bool packet_has_crc(struct gossip_addr to)
     return false;
 }
 
+/* Checksums need protocol version 5, which "current" supports and "old" does not. */
 static void packet_has_crc_if_all_its_recipients_support_it(void **state)
 {
     (void)state;

@@ -30,6 +30,7 @@ static void probe_with_ack_through_helper(void)
     ack_after_timeout(advance_to_next_probe(), HELPER);
 }
 
+/* Even a late ack shows that UDP reaches the peer, so messages to it need not be sent over TCP. */
 static void late_ack_from_the_peer_itself_starts_no_fallback(void **state)
 {
     (void)state;
@@ -38,6 +39,8 @@ static void late_ack_from_the_peer_itself_starts_no_fallback(void **state)
     assert_false(record_of("peer").tcp_fallback);
 }
 
+/* The peer responds only through another member, so the local node falls back to TCP for it. The
+ * change is logged once, and raises the version that signals a new cluster status. */
 static void ack_through_a_helper_starts_the_fallback_once(void **state)
 {
     (void)state;
@@ -53,6 +56,8 @@ static void ack_through_a_helper_starts_the_fallback_once(void **state)
     assert_int_equal(count_effects(GOSSIP_LOG), 0);
 }
 
+/* An ack that arrives only through another member starts the fallback to TCP. Acks from the peer
+ * itself end it, and the late second one counts too. */
 static void three_direct_acks_in_a_row_end_the_fallback(void **state)
 {
     (void)state;
@@ -105,6 +110,8 @@ static void messages_are_copied_only_to_members_in_fallback(void **state)
     expect_tcp_copy_only_to_peer();
 }
 
+/* During the fallback, each packet to the peer is also sent over TCP. This message is too large for
+ * a packet, so it must cause one connection and no additional copy. */
 static void message_that_needs_tcp_anyway_is_sent_once(void **state)
 {
     (void)state;
@@ -141,6 +148,8 @@ static void probe_with_mtu(size_t mtu)
         receive_packet(PEER, ack_message(.seq = seq));
 }
 
+/* The path loses only packets of the full size, so the fallback to TCP starts at the fourth probe
+ * and persists. Once such packets pass, three acks end it. */
 static void loss_of_large_packets_keeps_fallback_until_it_ends(void **state)
 {
     (void)state;

@@ -11,6 +11,8 @@ static void expect_rejected(struct gossip_config config, const char *error)
     assert_string_equal(err.text, error);
 }
 
+/* create_node() fails the test if the configuration is rejected. The strings have their maximum
+ * lengths, and the durations have their minimum. */
 static void config_at_its_limits_is_accepted(void **state)
 {
     (void)state;
@@ -95,6 +97,8 @@ static void config_strings_are_copied(void **state)
     assert_true(record_of("name").is_self);
     assert_false(record_of("name").tocsin);
     assert_text_equal(record_of("name").meta, "meta");
+
+    /* A packet with the original label, preceded by its length, is still accepted. */
     receive_gossip(concat(STR(TYPE_LABEL "\5label"), user_packet("sil", STR("x"))));
     expect_effect(GOSSIP_DELIVER);
 }
@@ -118,6 +122,7 @@ static void packet_before_start_is_ignored(void **state)
     assert_int_equal(gossip_deadline(local.gossip).ms, MONO_NEVER.ms);
 }
 
+/* The fixture has already started the node. */
 static void second_start_is_ignored(void **state)
 {
     (void)state;
@@ -139,6 +144,7 @@ static void keyring_set_before_start_is_used(void **state)
     assert_contains(gossip_problem(local.gossip, GOSSIP_PROBLEM_KEY), "encryption does not match");
 }
 
+/* A change of metadata on a running node would raise its incarnation number to 2. */
 static void metadata_set_before_start_is_the_first_announcement(void **state)
 {
     (void)state;
@@ -151,6 +157,8 @@ static void metadata_set_before_start_is_the_first_announcement(void **state)
     assert_int_equal(record_of("self").incarnation, 1);
 }
 
+/* The same packet, encrypted with the new key, is dropped before the key change and delivered after
+ * it. */
 static void new_keyring_replaces_old_one(void **state)
 {
     (void)state;
@@ -187,6 +195,8 @@ static void first_flush_is_immediate_and_ticks_align_to_start(void **state)
     assert_int_equal(ms_to_deadline(), GOSSIP_INTERVAL_MS);
 }
 
+/* The timer fires 43 ms late. The next tick is a full interval after that, and does not catch
+ * up. */
 static void late_gossip_tick_shifts_the_next_one(void **state)
 {
     (void)state;
@@ -226,6 +236,8 @@ static void cleanup_accepts_null_and_an_empty_list(void **state)
     gossip_out_deinit(&local.out);
 }
 
+/* Each packet claims the local node's name for another address 17 times, and each claim would log a
+ * warning. The second packet shows that the limit applies per event. */
 static void each_event_logs_at_most_16_messages(void **state)
 {
     (void)state;
@@ -250,6 +262,8 @@ static void log_message_is_cut_to_511_bytes(void **state)
     assert_int_equal(expect_effect(GOSSIP_LOG)->bytes.n, 511);
 }
 
+/* One token is added every 10 ms. Each row takes all tokens that are available at its time. Taking
+ * one at 29 ms must not delay the refill at 30 ms. */
 static void token_bucket_starts_full_and_refills_to_capacity(void **state)
 {
     (void)state;

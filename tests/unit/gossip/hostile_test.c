@@ -242,6 +242,8 @@ static void known_crash_inputs_are_not_propagated(void **state)
     assert_true(validated_messages > 5);
 }
 
+/* Announces nodes with truncated protocol versions, IP addresses of invalid lengths, metadata over
+ * 512 bytes and an empty name. Only the local node and "peer" may be known afterwards. */
 static void malformed_nodes_are_not_propagated(void **state)
 {
     (void)state;
@@ -456,6 +458,8 @@ static uint64_t random_open_stream(void)
     return picked;
 }
 
+/* Passes an event of a random kind to the local node. Broadcasts and direct sends carry a record of
+ * random size. Most other events carry `message` and refer to a random open stream. */
 static void handle_random_event(struct str message)
 {
     /* A kind that is listed several times is chosen more often. */
@@ -500,7 +504,9 @@ static void run_random_events(unsigned count, enum gossip_state own_state)
     }
 }
 
-/* In a debug build, each step also asserts the invariants of the node table. */
+/* Random well-formed messages must not change the local node's own state, either before or after it
+ * leaves. The seeds also vary unverified_burst, the number of nodes that may join without a ping (0
+ * means no limit). In a debug build, each step also asserts the invariants of the node table. */
 static void valid_forgeries_preserve_invariants(void **state)
 {
     (void)state;

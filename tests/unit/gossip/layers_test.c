@@ -33,6 +33,7 @@ static enum stream_result feed_bytewise(struct str bytes)
     return stream_read(&reader, &seal);
 }
 
+/* Reads the bytes with a new reader, as the side that has accepted the connection. */
 static enum stream_result read_request(struct str bytes)
 {
     stream_reader_deinit(&reader);
@@ -49,6 +50,8 @@ static void expect_rejected(struct str request, enum stream_result result, const
 
 enum direction { REQUEST, RESPONSE }; /* Only a request carries the label. */
 
+/* Encodes a state exchange (push/pull) with the label, encryption and compression in `seal`. Reads
+ * it back one byte at a time, and checks the node list and the state that follows it. */
 static void expect_push_pull_round_trip(enum direction direction)
 {
     const struct node_report nodes[] = { { .name = "a" }, { .name = "bc" } };
@@ -79,6 +82,8 @@ static void expect_round_trips_with_and_without_compression(void)
     expect_push_pull_round_trip(RESPONSE);
 }
 
+/* Encodes a message and reads it back bytewise, first without and then with a cluster label. Only
+ * the label adds overhead to a packet. */
 static void plain_stream_completes_at_its_last_byte(void **state)
 {
     (void)state;
@@ -90,6 +95,7 @@ static void plain_stream_completes_at_its_last_byte(void **state)
     assert_int_equal(packet_seal_overhead(&seal), LABEL_HEADER + seal.label.n);
 }
 
+/* Encrypts a message and reads it back bytewise, first without and then with a cluster label. */
 static void encrypted_stream_completes_at_its_last_byte(void **state)
 {
     (void)state;
@@ -101,6 +107,7 @@ static void encrypted_stream_completes_at_its_last_byte(void **state)
     expect_round_trips_with_and_without_compression();
 }
 
+/* read_request() feeds one byte at a time, and fails if the reader finishes before the last. */
 static void each_message_type_ends_at_its_declared_length(void **state)
 {
     (void)state;
@@ -116,10 +123,13 @@ static void each_message_type_ends_at_its_declared_length(void **state)
         assert_bytes_equal(reader.body, messages[i]);
     }
 
+    /* This header declares a payload of three bytes. */
     assert_int_equal(read_request(STR(TYPE_USER MAP_OF_1 KEY_USER_MSG_LEN "\3one")), STREAM_DONE);
     assert_text_equal(reader.tail, "one");
 }
 
+/* A cluster label is sent as its type, a length byte and the text. The reader first has no label.
+ * Once it has one, it rejects both a different label and a message without any. */
 static void wrong_label_is_rejected_at_the_first_bad_byte(void **state)
 {
     (void)state;
@@ -148,6 +158,8 @@ static void wrong_encryption_is_rejected_at_the_first_bad_byte(void **state)
                     "No installed keys could decrypt the message");
 }
 
+/* The first three inputs have an invalid compression wrapper (STREAM_OUTER). The last two
+ * decompress correctly, but do not contain a whole message (STREAM_BAD). */
 static void wrong_compression_is_rejected_at_the_first_bad_byte(void **state)
 {
     (void)state;
@@ -160,6 +172,7 @@ static void wrong_compression_is_rejected_at_the_first_bad_byte(void **state)
     expect_rejected(compressed(STR(TYPE_PUSH_PULL)), STREAM_BAD, "message is truncated");
 }
 
+/* Each prefix ends where a MessagePack map must follow, and gets an invalid byte instead. */
 static void wrong_content_is_rejected_at_the_first_bad_byte(void **state)
 {
     (void)state;
@@ -193,6 +206,7 @@ static void negative_or_excessive_size_is_rejected_in_the_header(void **state)
         expect_rejected(user_messages[i], STREAM_BAD, "user message header has an invalid size");
 }
 
+/* STREAM_MORE means that the reader has accepted the header and waits for the content. */
 static void header_may_announce_the_maximum_size(void **state)
 {
     (void)state;
@@ -283,6 +297,8 @@ static struct decoded_frame read_frame(struct str bytes)
     return decoded;
 }
 
+/* A frame is a length and a protobuf message. The frame that opens a stream has only the version
+ * field. A packet frame also has its kind, the sender and the packet. */
 static void tls_frames_are_appended_in_alertmanagers_format(void **state)
 {
     (void)state;
@@ -313,6 +329,8 @@ static void packet_frame_is_read_only_when_complete(void **state)
     }
 }
 
+/* Protobuf omits the kind "stream", whose value is 0. The decoder must skip the unknown field, and
+ * must not consume the bytes after the frame. */
 static void frame_without_a_kind_opens_a_stream(void **state)
 {
     (void)state;
@@ -334,6 +352,8 @@ static void expect_bad_frame(struct str bytes, const char *error)
     assert_string_equal(decoded.error, error);
 }
 
+/* Only the length prefix is supplied. TLS_FRAME_MORE means that the decoder accepts it and waits
+ * for the content. */
 static void frame_may_exceed_the_largest_packet_by_256_bytes(void **state)
 {
     (void)state;

@@ -13,6 +13,8 @@ static void local_node_starts_as_a_member_with_incarnation_one(void **state)
     assert_int_equal(counter_with_label(local.stats.alive_messages, "self"), 1);
 }
 
+/* A node without metadata is taken for an Alertmanager. The next gossip tick sends its
+ * announcement, and that of the local node, to the only peer. */
 static void alive_of_unknown_node_joins_and_is_gossiped(void **state)
 {
     (void)state;
@@ -95,6 +97,8 @@ static void new_incarnation_with_same_metadata_is_no_update(void **state)
     expect_no_effects();
 }
 
+/* A name must be 1 to 255 bytes of UTF-8, and metadata may have 512 bytes. The counts include the
+ * local node. */
 static void alive_with_invalid_name_or_metadata_is_ignored(void **state)
 {
     (void)state;
@@ -135,6 +139,7 @@ static void full_node_table_rejects_new_nodes(void **state)
 
 /* ---- Protocol versions ---- */
 
+/* Announces a new node with these protocol versions, and returns true if it is accepted. */
 static bool admits_node_with(struct str versions)
 {
     const char *name = numbered("n", gossip_nodes_count(local.gossip));
@@ -244,6 +249,8 @@ static void restarted_node_moves_once_its_old_address_has_failed(void **state)
     assert_addr_equal(record_of("a").addr, host(3));
 }
 
+/* The second address is remembered in case "a" has restarted there. The ack from the first address
+ * shows that it has not. */
 static void successful_probe_discards_the_conflicting_address(void **state)
 {
     (void)state;
@@ -258,6 +265,8 @@ static void successful_probe_discards_the_conflicting_address(void **state)
     assert_addr_equal(record_of("a").addr, host(2));
 }
 
+/* The announcement comes from another node with the same name. Refuting it would raise the local
+ * node's incarnation number from its initial value of 1. */
 static void own_name_at_other_address_is_conflict_not_refuted(void **state)
 {
     (void)state;
@@ -267,6 +276,8 @@ static void own_name_at_other_address_is_conflict_not_refuted(void **state)
     assert_int_equal(record_of("self").incarnation, 1);
 }
 
+/* The two forms print alike, but are stored and compared as received. Announcing "a" with the other
+ * form is therefore a name conflict. */
 static void ipv4_mapped_address_differs_from_plain_ipv4(void **state)
 {
     (void)state;
@@ -300,6 +311,7 @@ static void suspicion_of_self_is_refuted_with_the_next_incarnation(void **state)
     assert_int_equal(record_of("self").incarnation, 4);
 }
 
+/* A node refutes a report by announcing itself with the report's incarnation number plus one. */
 static void refutation_of_own_death_is_gossiped(void **state)
 {
     (void)state;
@@ -312,6 +324,8 @@ static void refutation_of_own_death_is_gossiped(void **state)
     assert_int_equal(count_sent_alive("self", /*incarnation=*/41), 1);
 }
 
+/* The local node, "self" at host(1), starts with incarnation 1. It refutes a wrong announcement
+ * about itself by taking that announcement's incarnation plus one. */
 static void alive_about_self_is_refuted_if_current_and_different(void **state)
 {
     (void)state;
@@ -328,10 +342,12 @@ static void alive_about_self_is_refuted_if_current_and_different(void **state)
     receive_alive("self", .addr = host(1), .incarnation = 1, .meta = STR("wrong"));
     assert_int_equal(record_of("self").incarnation, 2);
 
+    /* The protocol versions are wrong. */
     receive_alive("self", .addr = host(1), .incarnation = 2, .meta = own_meta,
                   .vsn = VERSIONS_UP_TO(4));
     assert_int_equal(record_of("self").incarnation, 3);
 
+    /* The content is right, but the incarnation is ahead of the node's own. */
     receive_alive("self", .addr = host(1), .incarnation = 7, .meta = own_meta);
     assert_int_equal(record_of("self").incarnation, 8);
     assert_int_equal(health_score(), 3); /* Each refutation adds one. */
@@ -351,6 +367,7 @@ static void own_incarnation_far_ahead_is_ignored(void **state)
     assert_int_equal(record_of("self").incarnation, highest_accepted + 1);
 }
 
+/* A refutation normally uses the reported incarnation plus one, which would overflow to 0. */
 static void own_incarnation_does_not_wrap_around(void **state)
 {
     (void)state;
@@ -413,6 +430,7 @@ static void suspicion_in_three_node_cluster_lasts_4s(void **state)
     assert_int_equal(gauge_get(&local.stats.members), 2);
 }
 
+/* With a single reporter, the node is declared dead after 24 s instead of the minimum of 4 s. */
 static void unconfirmed_suspicion_lasts_six_times_longer(void **state)
 {
     (void)state;
@@ -423,6 +441,7 @@ static void unconfirmed_suspicion_lasts_six_times_longer(void **state)
     expect_dead_after_ms("a", UNCONFIRMED_MS);
 }
 
+/* The shortened timeout counts from the first report, which was 1000 ms earlier. */
 static void second_reporter_shortens_the_suspicion(void **state)
 {
     (void)state;
@@ -494,6 +513,8 @@ static void failure_of_unknown_node_is_ignored(void **state)
     assert_false(is_known("unknown"));
 }
 
+/* Incarnation 6 is older than the recorded 7. UINT32_MAX is more than GOSSIP_INCARNATIONS_MAX
+ * ahead, and would leave the node no higher number for a refutation. */
 static void report_that_is_outdated_or_far_ahead_is_ignored(void **state)
 {
     (void)state;
@@ -516,6 +537,7 @@ static void failure_report_sets_the_recorded_incarnation(void **state)
     receive_suspect("a", .from = "b", .incarnation = 3);
     assert_int_equal(record_of("a").incarnation, 3);
 
+    /* This report is older than the suspicion, so it is ignored. */
     receive_dead("a", .from = "b", .incarnation = 2);
     assert_int_equal(record_of("a").state, GOSSIP_SUSPECT);
 
@@ -542,6 +564,8 @@ static void report_with_overlong_reporter_name_is_ignored(void **state)
 
 /* ---- Dead and departed nodes ---- */
 
+/* memberlist announces a graceful leave as a dead message from the node itself. A later report by
+ * another node must not turn that state, GOSSIP_GONE, into a failure. */
 static void node_that_reports_its_own_death_has_left_for_good(void **state)
 {
     (void)state;
@@ -569,6 +593,7 @@ static void dead_node_ignores_later_failure_reports(void **state)
     assert_int_equal(gossip_members_count(local.gossip), 1);
 }
 
+/* No member remains to receive the message that "a" has left, so it stays in the gossip queue. */
 static void departed_node_expires_with_its_queued_message_after_30s(void **state)
 {
     (void)state;
@@ -603,6 +628,8 @@ static void expired_node_loses_its_metric_series(void **state)
 
 /* ---- Leaving ---- */
 
+/* A node leaves by gossiping a dead message about itself. With one peer, each gossip tick makes one
+ * of the four transmissions. */
 static void leave_completes_after_four_transmissions(void **state)
 {
     (void)state;
@@ -658,6 +685,8 @@ static void unsent_leave_times_out_after_10s_and_is_reported_once(void **state)
     assert_int_equal(count_effects(GOSSIP_LEFT), 0);
 }
 
+/* Other departed nodes are forgotten after GOSSIP_TO_DEAD_MS, but the local record must remain. A
+ * refutation of any of the reports would raise its incarnation number. */
 static void departed_local_node_neither_expires_nor_refutes(void **state)
 {
     (void)state;
@@ -674,6 +703,7 @@ static void departed_local_node_neither_expires_nor_refutes(void **state)
 
 /* ---- Dissemination ---- */
 
+/* The number of transmissions is the multiplier times the number of decimal digits of `nodes`. */
 static void transmit_limit_grows_with_each_digit_of_cluster_size(void **state)
 {
     (void)state;
@@ -719,6 +749,7 @@ static void messages_are_compressed_only_with_an_alertmanager(void **state)
 
 /* ---- The node table ---- */
 
+/* A suspect node is still a member, and a dead one is not. */
 static void address_lookup_finds_only_members(void **state)
 {
     (void)state;
@@ -751,7 +782,8 @@ static void expect_uniform_pairs(unsigned members)
 
     for (unsigned round = 0; round < 1000 * members / 2; round++) {
         struct node *pair[2];
-        assert_int_equal(nodes_pick(local.gossip, 2, is_other_node, NULL, pair), 2);
+        assert_int_equal(nodes_pick(local.gossip, /*wanted=*/2, is_other_node, /*arg=*/NULL, pair),
+                         2);
         assert_ptr_not_equal(pair[0], pair[1]);
         times_picked[pair[0]->index]++;
         times_picked[pair[1]->index]++;

@@ -21,6 +21,7 @@
 
 /* ---- MessagePack ---- */
 
+/* "Payload" sorts before "SeqNo". The second case also has a nil payload and a 16-bit number. */
 static void keys_are_written_in_byte_order(void **state)
 {
     (void)state;
@@ -40,6 +41,7 @@ static void string_over_31_bytes_is_written_as_str_16(void **state)
     assert_bytes_equal(error_message(text), concat(header, text));
 }
 
+/* The ping has no source address, port or name, so its map has only the other two keys. */
 static void empty_source_fields_are_omitted(void **state)
 {
     (void)state;
@@ -68,6 +70,8 @@ static void signed_integer_formats_are_read(void **state)
     buf_deinit(&input);
 }
 
+/* Each value uses a longer MessagePack format than it needs, and Join is the integer 1 instead of
+ * true. */
 static void wide_formats_and_numeric_booleans_are_read(void **state)
 {
     (void)state;
@@ -86,6 +90,8 @@ static void wide_formats_and_numeric_booleans_are_read(void **state)
     assert_true(header.join);
 }
 
+/* The strings of this alive message use the formats bin 8, bin 16, nil and str 8. The decoder must
+ * skip "Unknown", with its nested containers, and "Other". A nil string gets a valid pointer. */
 static void all_string_formats_are_read_and_unknown_keys_skipped(void **state)
 {
     (void)state;
@@ -113,6 +119,7 @@ static void all_string_formats_are_read_and_unknown_keys_skipped(void **state)
     assert_int_equal(alive.vsn.n, 6);
 }
 
+/* SeqNo is an unsigned 32-bit field, and gets -1 and 2^32. Port has 16 bits, and gets 2^16. */
 static void number_outside_the_range_of_its_field_is_an_error(void **state)
 {
     (void)state;
@@ -124,6 +131,7 @@ static void number_outside_the_range_of_its_field_is_an_error(void **state)
     assert_false(msg_alive_decode(STR(MAP_OF_1 FIXSTR(4, "Port") UINT_32("\0\1\0\0")), &alive));
 }
 
+/* The fields start as 1, to show that the decoders clear them. */
 static void missing_fields_of_packet_messages_are_zero(void **state)
 {
     (void)state;
@@ -184,6 +192,7 @@ static struct msg_node expect_exact_entry(struct str entry)
     return node;
 }
 
+/* expect_exact_entry() checks that every shorter prefix is reported as incomplete. */
 static void node_entry_is_decoded_only_when_complete(void **state)
 {
     (void)state;
@@ -218,6 +227,8 @@ static void map_with_more_than_4096_values_is_invalid(void **state)
 
     assert_int_equal(decode_node(map_with_unknown_key(array_of_4093)), MSG_OK);
     assert_int_equal(decode_node(map_with_unknown_key(array_of_4094)), MSG_BAD);
+
+    /* These maps announce 4095 and 2^32 - 1 pairs, each of which is two values. */
     assert_int_equal(decode_node(concat(STR(MAP_16("\x0f\xff")), filler(9000))), MSG_BAD);
     assert_int_equal(decode_node(STR(MAP_32("\xff\xff\xff\xff"))), MSG_BAD);
 }
@@ -287,6 +298,8 @@ static void formats_that_memberlist_never_sends_are_invalid(void **state)
 
 /* ---- The protobuf messages Part { 1: key, 2: data } and FullState { 1: repeated Part } ---- */
 
+/* A Part is the protobuf message { 1: key, 2: data }, and a full state wraps each Part in field 1.
+ * The byte after each tag is a length. */
 static void empty_fields_of_a_part_are_omitted(void **state)
 {
     (void)state;
@@ -331,6 +344,8 @@ static const char *describe_full_state(struct str rest)
     return temporary(&text).p;
 }
 
+/* Only protobuf field 1 of a full state holds Parts, which are printed as [key=data]. The fields 2
+ * and 3 are unknown. */
 static void full_state_yields_its_parts_and_skips_unknown_fields(void **state)
 {
     (void)state;
@@ -400,6 +415,8 @@ static void response_omits_data_only_if_both_have_the_same_records(void **state)
     }
 }
 
+/* A push/pull response normally omits the records that the peer has sent. Here the local state has
+ * the same record, but a malformed field follows it, so nothing is omitted. */
 static void own_state_that_does_not_decode_is_sent_unchanged(void **state)
 {
     (void)state;

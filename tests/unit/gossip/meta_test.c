@@ -32,6 +32,9 @@ static void set_local_meta(struct gossip_meta meta)
 
 /* ---- The format ---- */
 
+/* An Alertmanager has no metadata. That of tocsin is "tc", version 1, the host name, a newline and
+ * protobuf fields: here the capability for alert records (0x08) and OWN_HASH in little-endian
+ * order. */
 static void encoding_matches_the_format(void **state)
 {
     (void)state;
@@ -62,6 +65,8 @@ static void host_name_is_cut_at_a_newline_and_after_64_bytes(void **state)
     assert_bytes_equal(gossip_meta_decode(encoded(too_long)).hostname, filler(64));
 }
 
+/* The last input has only two of the hash's eight bytes, which also discards the valid field before
+ * it. */
 static void missing_or_truncated_fields_leave_only_the_host_name(void **state)
 {
     (void)state;
@@ -80,6 +85,8 @@ static void missing_or_truncated_fields_leave_only_the_host_name(void **state)
     }
 }
 
+/* The metadata has version 2, the undefined capability bit 0x40 and the undefined protobuf field
+ * 4. */
 static void later_version_with_unknown_bits_and_fields_is_decoded(void **state)
 {
     (void)state;
@@ -90,6 +97,8 @@ static void later_version_with_unknown_bits_and_fields_is_decoded(void **state)
     assert_int_equal(meta.capabilities, 0x41);
 }
 
+/* The metadata of tocsin starts with "tc" and a nonzero version byte. These inputs are empty, have
+ * version 0, end before the version, and have another prefix. */
 static void foreign_metadata_describes_an_alertmanager(void **state)
 {
     (void)state;
@@ -111,6 +120,8 @@ static void capabilities_and_sharing_have_their_api_names(void **state)
 
 /* ---- Announcements ---- */
 
+/* Each announcement of new metadata raises the node's incarnation number, which starts at 1.
+ * Setting the same metadata again must not raise it, and the peer's metadata is unaffected. */
 static void changed_metadata_is_announced_at_once_and_only_once(void **state)
 {
     (void)state;
@@ -137,6 +148,7 @@ static void refutation_keeps_the_changed_metadata(void **state)
     assert_bytes_equal(record_of("self").meta, encoded(replica_with(OWN_HASH)));
 }
 
+/* Announcing the new metadata would make the node alive again. */
 static void metadata_change_after_leaving_is_ignored(void **state)
 {
     (void)state;
@@ -217,6 +229,8 @@ static void alerts_are_sent_only_within_the_sharing_group(void **state)
     expect_alert_reaches_only("other", STR("fits a packet"));
 }
 
+/* Nodes share alerts only if they announce that capability and the same configuration hash. Neither
+ * node announces a hash here, which must not count as a match. */
 static void nodes_without_a_sharing_group_exchange_no_alerts(void **state)
 {
     (void)state;
@@ -227,7 +241,9 @@ static void nodes_without_a_sharing_group_exchange_no_alerts(void **state)
     expect_no_effects();
 }
 
-/* On the wire, the key of an alert ends in the sender's delivery hash. */
+/* On the wire, the key of an alert ends in the hash of the sender's configuration. Three messages
+ * are ignored: one before the local node has a hash, one without a hash, and one with another hash.
+ * The matching message is delivered without the suffix. */
 static void only_alerts_of_the_own_sharing_group_are_delivered(void **state)
 {
     (void)state;

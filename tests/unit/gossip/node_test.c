@@ -217,7 +217,8 @@ static void join_fails(struct gossip_addr addr, struct str error)
 
 /* ---- Startup ---- */
 
-/* The leak checker verifies that the keyring is freed. */
+/* The protocol layer rejects an empty name, and the peer layer rejects port 0. The leak checker
+ * verifies that the keyring is freed after the failure. */
 static void error_of_either_layer_fails_the_creation(void **state)
 {
     (void)state;
@@ -260,6 +261,8 @@ static void join_reports_members_and_state_before_the_start(void **state)
     assert_int_equal(reported.view.position, 2);
 }
 
+/* The DNS lookup of --cluster.peer=am:9094 succeeds, but has no addresses. The error is reported
+ * when the time for resolving peers is over. */
 static void name_without_addresses_fails_the_start(void **state)
 {
     (void)state;
@@ -286,6 +289,7 @@ static void join_timeout_counts_from_the_lookup_result(void **state)
     expect_owner_calls("started\n");
 }
 
+/* With the default settings, a node whose member list does not change settles after 10 s. */
 static void view_reports_readiness_after_settling(void **state)
 {
     (void)state;
@@ -299,6 +303,8 @@ static void view_reports_readiness_after_settling(void **state)
 
 /* ---- Joining by name: after a failed lookup, a second one supplies the addresses ---- */
 
+/* Fails the DNS lookup at startup, so that the node looks the peer up again in order to join it.
+ * That lookup returns host(2) and host(3), and both are dialled. */
 static void start_joining_two_addresses_by_name(void)
 {
     start_with_named_peer();
@@ -308,6 +314,8 @@ static void start_joining_two_addresses_by_name(void)
     assert_int_equal(reported.dials_count, 2);
 }
 
+/* Both the DNS lookup at startup and the one for the join fail. The node logs the error and starts
+ * alone. */
 static void join_by_name_fails_with_the_lookup_error(void **state)
 {
     (void)state;
@@ -320,6 +328,8 @@ static void join_by_name_fails_with_the_lookup_error(void **state)
     expect_owner_calls("started\n");
 }
 
+/* The peer's name resolves to two addresses. Startup waits for both results, and logs no failure
+ * because one has succeeded. */
 static void join_by_name_succeeds_if_any_address_does(void **state)
 {
     (void)state;
@@ -369,7 +379,8 @@ static void overlapping_joins_by_name_have_separate_results(void **state)
     expect_owner_calls("started\n");
 }
 
-/* The leak checker verifies the result. */
+/* The teardown frees the node while two connections are pending. The test fails through the leak
+ * checker. */
 static void node_may_be_freed_during_a_join_by_name(void **state)
 {
     (void)state;
@@ -378,6 +389,8 @@ static void node_may_be_freed_during_a_join_by_name(void **state)
 
 /* ---- A running node ---- */
 
+/* The owner is the application that receives the node's callbacks. A member without metadata is an
+ * Alertmanager. When it announces tocsin's metadata, it is reported as joined again. */
 static void member_changes_reach_the_owner_the_log_and_the_metrics(void **state)
 {
     (void)state;
@@ -398,6 +411,7 @@ static void member_changes_reach_the_owner_the_log_and_the_metrics(void **state)
     assert_int_equal(reported.view.members_count, 1);
 }
 
+/* The view is the sorted member list that the application receives, so members[0] is "a". */
 static void view_has_the_metadata_without_the_host_name(void **state)
 {
     (void)state;
@@ -412,6 +426,8 @@ static void view_has_the_metadata_without_the_host_name(void **state)
     assert_text_equal(reported.view.members[0].meta.hostname, "");
 }
 
+/* The direct ping to "a" times out, but an indirect one succeeds. The member list that the
+ * application receives (the view) must show that "a", its first entry, now needs TCP. */
 static void view_reports_the_fallback_to_tcp(void **state)
 {
     (void)state;
@@ -425,6 +441,8 @@ static void view_reports_the_fallback_to_tcp(void **state)
     assert_true(reported.view.members[0].tcp_fallback);
 }
 
+/* The packet has the cluster label "other", and the local node has none. The view is the cluster
+ * status that the application receives. */
 static void problem_reaches_the_view_and_the_log(void **state)
 {
     (void)state;
@@ -452,6 +470,8 @@ static void update_and_comparison_reach_the_owner_without_a_view(void **state)
     assert_int_equal(reported.views, 0);
 }
 
+/* The failed join would normally be retried. After leaving, the dial and the DNS lookup from
+ * startup must remain the only ones. */
 static void leave_is_reported_and_stops_reconnecting(void **state)
 {
     (void)state;
@@ -470,6 +490,8 @@ static void leave_is_reported_and_stops_reconnecting(void **state)
     assert_int_equal(reported.lookups, 1);
 }
 
+/* Starting and leaving would call all three callbacks. The empty member list shows that the node
+ * has left. */
 static void optional_callbacks_may_be_null(void **state)
 {
     (void)state;

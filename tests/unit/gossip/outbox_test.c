@@ -17,6 +17,7 @@ static size_t backlog_of(const char *name)
     return outbox_backlog(node_find(local.gossip, str_c(name)));
 }
 
+/* The silence goes to three members over TCP. One transfer completes, and two never connect. */
 static void transfers_that_time_out_are_counted_and_freed(void **state)
 {
     (void)state;
@@ -32,7 +33,9 @@ static void transfers_that_time_out_are_counted_and_freed(void **state)
     assert_int_equal(outbox_bytes(), 0);
 }
 
-/* memberlist does not acknowledge a message over TCP. The recipient just closes the connection. */
+/* memberlist does not acknowledge a message over TCP. The recipient just closes the connection.
+ * `bytes` is the connection error or the response. Only the successful transfer, which takes 10 s,
+ * is recorded in the duration histogram. */
 static void transfer_succeeds_only_if_peer_closes_without_response(void **state)
 {
     (void)state;
@@ -83,6 +86,8 @@ static uint64_t stream_dialled_to(struct gossip_addr addr)
     return 0;
 }
 
+/* The connections to "stalled" never open. Its messages occupy its GOSSIP_OUTBOX_STREAMS
+ * connections and then queue up, while "healthy" receives all 20. */
 static void stalled_member_does_not_delay_others(void **state)
 {
     (void)state;
@@ -116,6 +121,8 @@ static int64_t measure_flush_gap_ms(void)
     return ms_to_deadline();
 }
 
+/* Each large message occupies one of the member's TCP connections, and none completes. Once all are
+ * in use, broadcasts are collected for longer before they are sent. */
 static void flushes_slow_down_while_all_streams_of_a_member_are_busy(void **state)
 {
     (void)state;
@@ -151,6 +158,8 @@ static void full_outbox_drops_new_messages_and_delivers_the_others(void **state)
     assert_int_equal(outbox_bytes(), 0);
 }
 
+/* A member's queue of TCP messages is a ring buffer. Twice its capacity passes through it, with 20
+ * messages outstanding throughout. */
 static void outbox_keeps_order_when_its_ring_wraps_around(void **state)
 {
     (void)state;
@@ -186,6 +195,8 @@ static void member_that_leaves_and_returns_has_an_empty_outbox(void **state)
                        large_message(99));
 }
 
+/* The silence needs one TCP connection more than the node may open. The last member is dialled as
+ * soon as another connection ends. */
 static void member_blocked_by_dial_limit_gets_next_free_stream(void **state)
 {
     (void)state;
@@ -239,6 +250,8 @@ static void message_over_the_total_limit_is_counted_under_its_key(void **state)
     assert_int_equal(counter_get(&local.stats.outbox_dropped), 1);
 }
 
+/* The key and the data exceed the limit by one byte. The size is checked first, so the data needs
+ * no real memory. */
 static void message_larger_than_memberlist_accepts_is_dropped(void **state)
 {
     (void)state;
@@ -248,6 +261,8 @@ static void message_larger_than_memberlist_accepts_is_dropped(void **state)
     assert_null(outbox_blob_new(local.gossip, key, never_read));
 }
 
+/* The limit on a member's waiting bytes equals one message. Of five further tocsin messages, two
+ * are queued and three are dropped. A silence is queued despite the limit. */
 static void backlog_limit_drops_only_tocsin_messages(void **state)
 {
     (void)state;
@@ -277,6 +292,8 @@ static void count_oversize_series(void *arg, const struct metric_sample *sample)
         (*count)++;
 }
 
+/* The metrics are the sent, failed and dropped counters and the duration histogram. Each has a
+ * series for silences ("sil") and one for the notification log ("nfl"). */
 static void four_oversize_metrics_exist_for_both_keys_from_start(void **state)
 {
     (void)state;

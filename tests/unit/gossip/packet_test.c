@@ -124,6 +124,8 @@ static void compound_without_parts_is_valid(void **state)
     assert_int_equal(unpack(STR(TYPE_COMPOUND "\0trailing bytes")).messages, 0);
 }
 
+/* The empty message is the first part of a compound, the content of a compressed message, the
+ * content after a checksum, and the whole packet. */
 static void empty_messages_are_dropped_at_every_layer(void **state)
 {
     (void)state;
@@ -133,6 +135,7 @@ static void empty_messages_are_dropped_at_every_layer(void **state)
     assert_int_equal(open_packet(&no_seal, STR_EMPTY), UNSEAL_BAD);
 }
 
+/* Each round wraps one message in another layer, alternating between compound and compression. */
 static void message_nested_too_deeply_is_dropped(void **state)
 {
     (void)state;
@@ -174,6 +177,7 @@ static void unknown_compression_is_rejected(void **state)
     buf_str(&packet, compressed(STR(NACK)));
     assert_false(unpack(buf_view(&packet)).malformed);
 
+    /* Replace the only known algorithm, 0 (LZW), with 1. */
     const size_t algorithm_at = STR(TYPE_COMPRESS MAP_OF_2 KEY_ALGO).n;
     packet.p[algorithm_at] = 1;
 
@@ -246,6 +250,8 @@ static void label_must_match_on_both_sides(void **state)
     assert_int_equal(open_packet(&prod, STR(NACK)), UNSEAL_LABEL);
 }
 
+/* A label header is a type byte, a length byte and the text. The first three are truncated, and the
+ * fourth is empty. The last is valid, but no message follows it. */
 static void label_that_is_truncated_empty_or_alone_is_rejected(void **state)
 {
     (void)state;
@@ -260,6 +266,8 @@ static void label_that_is_truncated_empty_or_alone_is_rejected(void **state)
 
 /* ---- Encryption ---- */
 
+/* During a key rotation, a node with the new and the old key can read packets under the old key. It
+ * sends with the new key, which a node with only the old key cannot read. */
 static void first_key_encrypts_and_any_key_decrypts(void **state)
 {
     (void)state;

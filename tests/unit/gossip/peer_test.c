@@ -313,6 +313,8 @@ static void resolve_timeout_joins_only_the_pending_peers_by_name(void **state)
     assert_addr_equal(expect_one(PEER_JOIN).addr, host(2));
 }
 
+/* The lookup times out, and startup completes through a join by name. The late result must start no
+ * join, and must not delay the next periodic lookup. */
 static void lookup_result_after_the_timeout_is_ignored(void **state)
 {
     (void)state;
@@ -344,6 +346,8 @@ static void empty_lookup_is_retried_every_2s_and_then_fatal(void **state)
     expect_after_ms(PEER_FATAL, RESOLVE_TIMEOUT_MS - 7 * LOOKUP_RETRY_MS);
 }
 
+/* One name has an address, one lookup never returns, and one returns no address. At the timeout,
+ * the last is a fatal error, which leaves no join and no timer. */
 static void only_the_empty_name_is_retried_and_named_in_the_error(void **state)
 {
     (void)state;
@@ -471,6 +475,8 @@ static void cluster_that_keeps_changing_is_ready_at_the_timeout(void **state)
     expect_one(PEER_READY);
 }
 
+/* Members keep joining until exactly SETTLE_MS before the timeout. Gossip then settles and times
+ * out in the same step, which must yield only one PEER_READY. */
 static void settling_at_the_moment_of_the_timeout_is_reported_once(void **state)
 {
     (void)state;
@@ -522,6 +528,8 @@ static void settling_counts_from_the_last_join_if_all_fail(void **state)
     expect_after_ms(PEER_READY, SETTLE_MS);
 }
 
+/* The configuration leaves the reconnect and refresh intervals at 0, which disables those
+ * timers. */
 static void zero_intervals_leave_no_task_after_settling(void **state)
 {
     (void)state;
@@ -581,7 +589,8 @@ static void reconnection_in_progress_is_not_repeated(void **state)
     expect_one(PEER_JOIN);
 }
 
-/* That address may have passed to another cluster. */
+/* Three members depart, but only host(2) is the address of a configured peer. The other two are not
+ * retried, because their addresses may have passed to another cluster. */
 static void member_at_an_unconfigured_address_is_not_retried(void **state)
 {
     (void)state;
@@ -633,6 +642,8 @@ static void address_of_a_member_with_a_new_name_has_not_failed(void **state)
     assert_int_equal(failed_peers(), 0);
 }
 
+/* host(2) fails at the start. host(3) becomes a member and leaves 1 ms later, which restarts its
+ * six hours. Expiry is checked every five minutes. */
 static void failed_address_expires_6h_after_its_last_failure(void **state)
 {
     (void)state;
@@ -679,6 +690,8 @@ static void failed_list_keeps_newest_1024_and_retries_128_per_round(void **state
     assert_int_equal(dropped_seen("peer") - dropped_before, 1);
 }
 
+/* Only 256 of the 257 addresses of "large" are kept. With that of "small", 257 are known and count
+ * as failed until they are joined, but only 256 joins start. */
 static void addresses_per_name_and_concurrent_joins_stop_at_256(void **state)
 {
     (void)state;
@@ -771,6 +784,7 @@ static void refresh_uses_the_first_256_addresses(void **state)
 
 /* ---- Members and the position ---- */
 
+/* The local node is named "self", so the order is a, aa, self, z. */
 static void position_is_the_index_among_the_sorted_names(void **state)
 {
     (void)state;
@@ -802,6 +816,7 @@ static void position_is_zero_while_the_local_node_is_no_member(void **state)
     assert_int_equal(current_view().position, 0);
 }
 
+/* When "a" leaves, the local node "self" moves up to position 0. The two joins include its own. */
 static void departed_member_frees_its_position(void **state)
 {
     (void)state;
@@ -858,6 +873,7 @@ static void update_changes_the_address_without_a_log_message(void **state)
     assert_int_equal(count_effects(PEER_LOG), 0);
 }
 
+/* 33 names sort before the local node "self" and 33 after it, which makes 67 members. */
 static void many_members_stay_sorted(void **state)
 {
     (void)state;

@@ -240,6 +240,8 @@ static void failed_probe_suspects_the_current_incarnation(void **state)
     expect_suspect_after_ms("target", PROBE_INTERVAL_MS);
 }
 
+/* Despite the longer timeout, the unanswered probe fails after one interval. That failure raises
+ * the local health score from 0 (healthy) to 1. */
 static void probe_timeout_is_capped_at_the_interval(void **state)
 {
     (void)state;
@@ -433,6 +435,8 @@ static void only_the_first_matching_ack_lowers_the_health_score(void **state)
     assert_int_equal(health_score(), 2);
 }
 
+/* An ack usually improves the health score by one, towards 0. It does not if the local node failed
+ * to send the UDP ping of that probe. */
 static void ack_after_send_error_keeps_the_health_score(void **state)
 {
     (void)state;
@@ -522,6 +526,8 @@ static void ack_carries_gossip_only_to_the_sending_host_or_a_member(void **state
     }
 }
 
+/* One reply address lacks the port, and the other the IP address. Each ack also carries the local
+ * node's queued alive message. */
 static void ping_with_incomplete_reply_address_is_acked_to_its_sender(void **state)
 {
     (void)state;
@@ -610,6 +616,8 @@ static void relay_forwards_the_ack_once_and_sends_no_nack(void **state)
     assert_int_equal(count_sent(MSG_ACK), 1);
 }
 
+/* The local node is asked twice to ping a target that never answers. Only request 5 wants a
+ * nack. */
 static void relay_sends_a_requested_nack_at_the_timeout(void **state)
 {
     (void)state;

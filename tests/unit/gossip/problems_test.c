@@ -56,7 +56,8 @@ static void encrypted_stream_without_a_key_is_reported(void **state)
                     "TOCSIN_CLUSTER_SECRET_KEY_FILE");
 }
 
-/* Such a record may describe the previous process at this address. */
+/* Another member has the local node's address and does not answer a suspicion. That is no conflict,
+ * because its record may describe the previous process at this address. */
 static void silent_node_at_the_local_address_is_not_reported(void **state)
 {
     (void)state;
@@ -66,6 +67,8 @@ static void silent_node_at_the_local_address_is_not_reported(void **state)
     assert_text_equal(gossip_problem(local.gossip, GOSSIP_PROBLEM_ADDRESS), "");
 }
 
+/* Another member has the local node's address. It answers a suspicion with a higher incarnation,
+ * which proves that it is running and that the conflict is real. */
 static void node_at_the_local_address_is_reported_when_it_refutes(void **state)
 {
     (void)state;
@@ -84,6 +87,8 @@ static void receive_ping_from(const char *name, struct gossip_addr advertised)
                                 .source_addr = ip_of(advertised), .source_port = advertised.port));
 }
 
+/* A ping proves an address conflict only if it comes from a known member other than the local node
+ * ("self") and advertises the local address. */
 static void only_ping_of_another_known_node_reports_the_address(void **state)
 {
     (void)state;

@@ -84,6 +84,7 @@ static void selection_stops_at_the_message_limit(void **state)
     assert_int_equal(packet.used_bytes, strlen("longest") + OVERHEAD_BYTES);
 }
 
+/* Even an empty message is selected only if the room exceeds the overhead per message. */
 static void room_for_only_the_overhead_selects_nothing(void **state)
 {
     (void)state;
@@ -105,6 +106,8 @@ static void message_is_removed_at_the_transmit_limit(void **state)
     assert_int_equal(queue.bytes, 0);
 }
 
+/* queue_sent() is called without queue_select(). The second call reaches the limit and removes the
+ * message. */
 static void transmission_without_selection_counts(void **state)
 {
     (void)state;

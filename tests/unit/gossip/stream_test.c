@@ -54,6 +54,8 @@ static void push_pull_request_is_merged_after_the_response(void **state)
     assert_int_equal(open_streams(), 0);
 }
 
+/* The peer sent the same silences ("sil") as the local node has, so the response leaves that key
+ * empty. The peer did not send "tocsin.x", which is returned in full. */
 static void response_omits_a_key_whose_records_equal_the_request(void **state)
 {
     (void)state;
@@ -149,6 +151,7 @@ static void join_fails_if_the_response_is_no_push_pull(void **state)
     assert_int_equal(count_effects(GOSSIP_COMPARED), 0);
 }
 
+/* The header announces one node, but none follows. */
 static void join_fails_if_the_compressed_response_is_incomplete(void **state)
 {
     (void)state;
@@ -206,6 +209,8 @@ static void each_phase_of_a_push_pull_has_the_full_timeout(void **state)
     assert_true(expect_effect(GOSSIP_JOINED)->ok);
 }
 
+/* The local state and the peer's bytes arrive before the connection is open. The connection is then
+ * reported as open twice, and only the first report has an effect. */
 static void push_pull_ignores_events_of_other_phases(void **state)
 {
     (void)state;
@@ -389,6 +394,7 @@ static void listed_dead_node_only_needs_to_use_an_understood_version(void **stat
                                                         .app_newest = 1, .app_in_use = 1)));
 }
 
+/* The only listed node requires protocol version 6. The local node understands 1 to 5. */
 static void list_that_only_the_local_node_cannot_use_is_rejected(void **state)
 {
     (void)state;
@@ -444,6 +450,8 @@ static size_t run_page_exchange(struct page_exchange exchange)
     return page.bytes;
 }
 
+/* A large state is exchanged in pages, which opaque cursors identify. The peer requests page 7. The
+ * test supplies it with GOSSIP_STATE and names 9 as the next, which the response passes on. */
 static void response_is_the_requested_page_with_the_next_cursor(void **state)
 {
     (void)state;
@@ -602,7 +610,8 @@ static void comparison_dials_up_to_8_alertmanagers_and_2_tocsins(void **state)
     assert_int_equal(count_effects(GOSSIP_DIAL), 8 + 2);
 }
 
-/* After that time, the host of the running push/pull may be gone. */
+/* GOSSIP_COMPARE asks for a push/pull with the member. The first never completes. After 1500 ms its
+ * host may be gone, so another is allowed. */
 static void running_push_pull_prevents_another_for_1500_ms(void **state)
 {
     (void)state;
@@ -715,6 +724,8 @@ static void push_pull_interval_scales_above_32_nodes(void **state)
     }
 }
 
+/* Returns how many push/pulls a new node starts in 100 ms. None completes, so each leaves a
+ * stream. */
 static size_t push_pulls_in_100_ms(int64_t interval_ms)
 {
     struct gossip_config config = default_config();
@@ -757,7 +768,8 @@ static void recovered_node_gets_a_rate_limited_push_pull(void **state)
     assert_addr_equal(expect_effect(GOSSIP_DIAL)->addr, PEER);
 }
 
-/* Such a node runs its own join. */
+/* A node that is new, or returns after leaving, fetches the state through its own join. The local
+ * node therefore opens no stream to it. */
 static void new_or_returning_node_gets_no_push_pull(void **state)
 {
     (void)state;
@@ -775,6 +787,8 @@ static void expect_failed_dial_is_only_logged(void)
     expect_log(LOG_DEBUG, "Full state exchange with peer 10.0.0.2:9094 failed: reset");
 }
 
+/* The node starts one push/pull when the suspect recovers, and one on its timer. No caller waits
+ * for either, so a failed connection is only logged. */
 static void recovery_and_periodic_push_pulls_report_no_result(void **state)
 {
     (void)state;
@@ -818,6 +832,8 @@ static void user_message_is_delivered_and_counted(void **state)
                      encoded_part("sil", STR("record")).n);
 }
 
+/* An empty payload is not counted as an update. The payload "x" is counted, but cannot be
+ * decoded. */
 static void empty_or_malformed_user_message_is_not_delivered(void **state)
 {
     (void)state;
@@ -906,6 +922,7 @@ static void check_dropped(const char *key, struct dropped_stream expected)
 
 #define NO_KEY NULL
 
+/* The node's cluster label is "prod". The requests have an empty label, another label, and none. */
 static void wrong_label_is_dropped_without_response(void **state)
 {
     (void)state;
@@ -983,6 +1000,7 @@ static void early_eof_gets_a_response_only_between_label_and_content(void **stat
                    .counter = counter);
 }
 
+/* The first stream ends without data, and the second carries an ack, which is no request. */
 static void stream_without_a_request_is_closed_and_not_counted(void **state)
 {
     (void)state;
@@ -1004,6 +1022,8 @@ static struct str message_of_three_slices(void)
     return compressed(user_stream("sil", filler(1100 * KIB)));
 }
 
+/* The node expands about 512 KiB (a slice) per step, so 2 MiB take several steps. The peer closes
+ * its side meanwhile. GOSSIP_NEED_STATE shows that the request was still decoded. */
 static void decompression_takes_a_step_per_slice_and_survives_eof(void **state)
 {
     (void)state;
@@ -1164,6 +1184,9 @@ static void streams_of_unknown_hosts_are_shed_under_pressure(void **state)
     assert_true(is_stream_open(member_stream));
 }
 
+/* An unknown host holds six unfinished requests when memory use rises above the limit. A member's
+ * request must then close (shed) at least one of them without waiting for a timer, so fewer than
+ * seven streams remain. */
 static void input_on_another_stream_aborts_a_shed_stream_at_once(void **state)
 {
     (void)state;

@@ -29,6 +29,8 @@ static struct world {
     int64_t gap_ms;
 } world;
 
+/* Appends the verdict to the space-separated list in world.verdicts, and keeps the latest
+ * reason. */
 static void on_finding(void *arg, const struct shadow_finding *finding)
 {
     (void)arg;
@@ -38,6 +40,8 @@ static void on_finding(void *arg, const struct shadow_finding *finding)
     buf_str(&world.reason, finding->reason);
 }
 
+/* Counts incidents by the side that notified. An incident that is reported again is first removed
+ * from its earlier count. */
 static void on_incident(void *arg, const struct shadow_incident *incident)
 {
     (void)arg;
@@ -54,7 +58,9 @@ static void on_gap(void *arg, wall_ms from, wall_ms to, struct str reason)
     world.gap_ms = to - from;
 }
 
-static void pass(int seconds)
+/* Advances the clock. At each poll interval, it samples the shadow's alerts, runs the comparison,
+ * and records a successful poll of production unless that is unreachable. */
+static void advance_s(int seconds)
 {
     for (; seconds > 0; seconds -= POLL_S) {
         world.now += POLL_S * 1000;
@@ -67,7 +73,8 @@ static void pass(int seconds)
             }
         (void)shadow_compare_step(world.compare, world.now);
         if (!world.is_unreachable)
-            shadow_compare_polled(world.compare, world.now, 3, world.members_hash);
+            shadow_compare_polled(world.compare, world.now, /*members_count=*/3,
+                                  world.members_hash);
     }
 }
 
@@ -77,9 +84,11 @@ static void fire(uint64_t hash, unsigned muted)
     world.alerts[hash] = (struct shadow_sample){ .hash = hash,
                                                  .began_at = world.now,
                                                  .state = SHADOW_FIRING | muted };
-    pass(30);
+    advance_s(30);
 }
 
+/* Records that one side sent a notification to the receiver "pager" now. `firing` and `resolved`
+ * are the sets of alerts in it: 0, A, B or A | B. */
 static void notify(enum shadow_side side, unsigned firing, unsigned resolved)
 {
     static const uint64_t sets[][2] = { { 0 }, { A }, { B }, { B, A } };
@@ -97,25 +106,27 @@ static void notify(enum shadow_side side, unsigned firing, unsigned resolved)
 }
 
 /* Lets all windows end, and checks the new verdicts and a part of the last reason. */
-static void expect(const char *verdicts, const char *reason)
+static void expect_verdicts(const char *verdicts, const char *reason)
 {
-    pass(8 * MINUTE);
+    advance_s(8 * MINUTE);
     buf_byte(&world.verdicts, '\0');
     assert_string_equal(world.verdicts.p, verdicts);
     assert_true(str_contains(buf_view(&world.reason), str_c(reason)));
     buf_reset(&world.verdicts);
 }
 
+/* Fires alert A, lets both sides notify of it 20 s apart, and consumes the "matching" verdict. */
 static void both_notify_of_a(void)
 {
-    fire(A, 0);
-    notify(SIDE_SHADOW, A, 0);
-    pass(20);
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("matching", "Both sides");
+    fire(A, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    advance_s(20);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("matching", /*reason=*/"Both sides");
 }
 
-static void restart(size_t bytes_max)
+/* Replaces the comparison with a new one that has not polled production yet. */
+static void restart_comparison(size_t bytes_max)
 {
     shadow_compare_free(world.compare);
     world.compare =
@@ -140,8 +151,8 @@ static int set_up(void **state)
                                        .flush_ms = 5 * MINUTE * 1000,
                                        .repeat_ms = 4 * HOUR * 1000,
                                        .send_resolved = true } };
-    restart(SIZE_MAX);
-    pass(10 * MINUTE);
+    restart_comparison(/*bytes_max=*/SIZE_MAX);
+    advance_s(10 * MINUTE);
     return 0;
 }
 
@@ -154,354 +165,415 @@ static int tear_down(void **state)
     return 0;
 }
 
+/* Production notifies of A, and adds B one group_interval later. The shadow sends both at once.
+ * None of the three notifications has an equal nearby, but the receiver learns of both alerts. */
 static void alerts_divided_among_flushes_are_no_difference(void **state)
 {
     (void)state;
-    fire(A, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    fire(B, 0);
-    notify(SIDE_SHADOW, A | B, 0);
-    pass(5 * MINUTE);
-    notify(SIDE_PRODUCTION, A | B, 0);
-    expect("explained explained explained", "already notified");
+    fire(A, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    fire(B, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A | B, /*resolved=*/0);
+    advance_s(5 * MINUTE);
+    notify(SIDE_PRODUCTION, /*firing=*/A | B, /*resolved=*/0);
+    expect_verdicts("explained explained explained", /*reason=*/"already notified");
 }
 
+/* Each side repeats its notification long before repeat_interval. Production's duplicate is no
+ * fault of the shadow, but the shadow's own duplicate is. */
 static void duplicate_is_a_difference_only_from_the_shadow(void **state)
 {
     (void)state;
     both_notify_of_a();
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("explained", "Production");
-    notify(SIDE_SHADOW, A, 0);
-    expect("extra", "already notified");
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("explained", /*reason=*/"Production");
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("extra", /*reason=*/"already notified");
 }
 
+/* Alert A fires in the shadow, but only production notifies of it. */
 static void lost_notification_is_missing(void **state)
 {
     (void)state;
-    fire(A, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("missing", "did not notify");
+    fire(A, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("missing", /*reason=*/"did not notify");
 }
 
+/* Both alerts are marked as raised by tocsin itself. That explains why only the shadow notifies of
+ * B, but not why only production notifies of A. */
 static void builtin_name_excuses_only_a_notification_of_the_shadow(void **state)
 {
     (void)state;
     for (uint64_t hash = A; hash <= B; hash++)
         world.alerts[hash] =
             (struct shadow_sample){ .hash = hash, .state = SHADOW_FIRING, .is_builtin = true };
-    pass(30);
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("missing", "did not notify");
-    notify(SIDE_SHADOW, B, 0);
-    expect("explained", "itself");
+    advance_s(30);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("missing", /*reason=*/"did not notify");
+    notify(SIDE_SHADOW, /*firing=*/B, /*resolved=*/0);
+    expect_verdicts("explained", /*reason=*/"itself");
 }
 
+/* Production notifies of an alert that the shadow never received. The reason points to its
+ * sender. */
 static void alert_that_never_arrived_is_missing(void **state)
 {
     (void)state;
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("missing", "sender");
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("missing", /*reason=*/"sender");
 }
 
+/* Production notifies "pager", but the shadow routes the alert to "chat". The alert's immediate end
+ * does not excuse that. */
 static void changed_route_is_missing_even_for_a_short_incident(void **state)
 {
     (void)state;
     world.routed_to = "chat";
-    fire(A, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    world.alerts[A].state = 0;
-    expect("missing", "\"chat\"");
+    fire(A, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    world.alerts[A].state = 0; /* A ends in the shadow. */
+    expect_verdicts("missing", /*reason=*/"\"chat\"");
 }
 
+/* Production notifies through an integration that the shadow's configuration lacks. */
 static void removed_integration_is_missing(void **state)
 {
     (void)state;
     world.route.kind = SHADOW_ROUTE_ABSENT;
-    fire(A, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("missing", "no such route");
+    fire(A, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("missing", /*reason=*/"no such route");
 }
 
+/* Production notifies while a time interval mutes the route in the shadow. */
 static void added_time_interval_is_missing(void **state)
 {
     (void)state;
     world.route.time_muted = SHADOW_MUTED_ALWAYS;
-    fire(A, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("missing", "time interval");
+    fire(A, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("missing", /*reason=*/"time interval");
 }
 
+/* Only the shadow inhibits B. Its notification of A is explained, because production also lists A.
+ * Production's notification counts as missing, because the shadow never sends B. */
 static void added_inhibition_is_missing_within_a_notified_group(void **state)
 {
     (void)state;
-    fire(A, 0);
+    fire(A, /*muted=*/0);
     fire(B, SHADOW_INHIBITED);
-    notify(SIDE_SHADOW, A, 0);
-    pass(10);
-    notify(SIDE_PRODUCTION, A | B, 0);
-    expect("explained missing", "inhibited");
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    advance_s(10);
+    notify(SIDE_PRODUCTION, /*firing=*/A | B, /*resolved=*/0);
+    expect_verdicts("explained missing", /*reason=*/"inhibited");
 }
 
+/* Only the shadow notifies of B. The reason lists an inhibition in production as a possible
+ * cause. */
 static void removed_inhibition_is_extra(void **state)
 {
     (void)state;
     both_notify_of_a();
-    fire(B, 0);
-    notify(SIDE_SHADOW, A | B, 0);
-    expect("extra", "Production inhibited");
+    fire(B, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A | B, /*resolved=*/0);
+    expect_verdicts("extra", /*reason=*/"Production inhibited");
 }
 
+/* A changed members_hash means that a member of production restarted and lost its inhibiting
+ * alerts. That explains why it notifies of an alert that the shadow inhibits. */
 static void inhibition_lost_in_a_restart_is_no_difference(void **state)
 {
     (void)state;
     fire(A, SHADOW_INHIBITED);
     world.members_hash++;
-    pass(MINUTE);
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("explained", "restarted");
+    advance_s(MINUTE);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("explained", /*reason=*/"restarted");
 }
 
+/* Production notifies of two alerts that are silenced in the shadow. The silence of A is so new
+ * that it may not have reached every member of production. */
 static void silenced_alert_is_missing_unless_the_silence_is_new(void **state)
 {
     (void)state;
     fire(A, SHADOW_NEWLY_SILENCED);
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("unknown", "new silence");
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("unknown", /*reason=*/"new silence");
     fire(B, SHADOW_SILENCED);
-    notify(SIDE_PRODUCTION, B, 0);
-    expect("missing", "silenced");
+    notify(SIDE_PRODUCTION, /*firing=*/B, /*resolved=*/0);
+    expect_verdicts("missing", /*reason=*/"silenced");
 }
 
+/* B joins the group of A and ends 30 s later, before the shadow's next flush. Only production
+ * happens to flush in that time. */
 static void incident_between_two_flushes_is_no_difference(void **state)
 {
     (void)state;
     both_notify_of_a();
-    fire(B, 0);
-    notify(SIDE_PRODUCTION, A | B, 0);
-    world.alerts[B].state = 0;
-    expect("explained", "no flush");
+    fire(B, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A | B, /*resolved=*/0);
+    world.alerts[B].state = 0; /* B ends in the shadow. */
+    expect_verdicts("explained", /*reason=*/"no flush");
 }
 
+/* Production notifies after 30 s. The shadow's group_wait is 4 minutes and the alert ends after 90
+ * s, so that setting loses the notification. */
 static void short_incident_within_a_longer_group_wait_is_missing(void **state)
 {
     (void)state;
     world.route.wait_ms = 4 * MINUTE * 1000;
-    fire(A, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    pass(MINUTE);
-    world.alerts[A].state = 0;
-    expect("missing", "group_wait");
+    fire(A, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    advance_s(MINUTE);
+    world.alerts[A].state = 0; /* A ends in the shadow. */
+    expect_verdicts("missing", /*reason=*/"group_wait");
     assert_int_equal(world.incidents[SIDE_PRODUCTION], 1);
 }
 
+/* Production notifies after 30 s, and the shadow 210 s later, at the end of its group_wait. The
+ * delay is reported once, in the verdict on production's notification. */
 static void long_incident_with_a_longer_group_wait_is_late(void **state)
 {
     (void)state;
     world.route.wait_ms = 4 * MINUTE * 1000;
-    fire(A, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    pass(210);
-    notify(SIDE_SHADOW, A, 0);
-    expect("late explained", "already notified");
+    fire(A, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    advance_s(210);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("late explained", /*reason=*/"already notified");
     assert_int_equal(world.late_incidents, 1);
 }
 
+/* The alert fires for 90 s. A new group flushes after the group_wait of 30 s, so production had
+ * time to notify, but only the shadow did. */
 static void short_incident_of_a_new_group_is_not_excused(void **state)
 {
     (void)state;
-    fire(A, 0);
-    notify(SIDE_SHADOW, A, 0);
-    pass(MINUTE);
-    world.alerts[A].state = 0;
-    expect("extra", "Production inhibited");
+    fire(A, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    advance_s(MINUTE);
+    world.alerts[A].state = 0; /* A ends in the shadow. */
+    expect_verdicts("extra", /*reason=*/"Production inhibited");
 }
 
+/* Only production notifies of B, which is still firing at the estimated time of the shadow's next
+ * flush. A reload could have moved that flush, so the verdict is unknown. */
 static void short_incident_across_an_expected_flush_is_unknown(void **state)
 {
     (void)state;
     both_notify_of_a();
-    fire(B, 0);
-    notify(SIDE_PRODUCTION, A | B, 0);
-    pass(3 * MINUTE);
-    world.alerts[B].state = 0;
-    expect("unknown", "do not explain");
+    fire(B, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A | B, /*resolved=*/0);
+    advance_s(3 * MINUTE);
+    world.alerts[B].state = 0; /* B ends in the shadow. */
+    expect_verdicts("unknown", /*reason=*/"do not explain");
 }
 
+/* Production notifies twice within 9 minutes, which the shadow's group_interval of 15 minutes would
+ * not allow. The shadow misses the short alert B, and the reason points to that setting. */
 static void longer_group_interval_is_not_excused(void **state)
 {
     (void)state;
     world.route.interval_ms = 15 * MINUTE * 1000;
     world.route.flush_ms = world.route.interval_ms;
     both_notify_of_a();
-    fire(B, 0);
-    notify(SIDE_PRODUCTION, A | B, 0);
-    world.alerts[B].state = 0;
-    pass(10 * MINUTE);
-    expect("unknown", "group_interval");
+    fire(B, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A | B, /*resolved=*/0);
+    world.alerts[B].state = 0; /* B ends in the shadow. */
+    advance_s(10 * MINUTE);
+    expect_verdicts("unknown", /*reason=*/"group_interval");
 }
 
-/* Alertmanager 0.25 then waits for group_interval, and not for group_wait. */
+/* Both sides resolve A (matching). The sender then repeats the resolution, which recreates the
+ * group. For the new alert B, Alertmanager 0.25 then waits for group_interval (5 minutes) instead
+ * of group_wait. B ends sooner, which explains why only the shadow notifies of it. */
 static void group_revived_by_a_repeated_resolution_is_explained(void **state)
 {
     (void)state;
     both_notify_of_a();
-    world.alerts[A].state = 0;
-    notify(SIDE_PRODUCTION, 0, A);
-    notify(SIDE_SHADOW, 0, A);
-    pass(3 * MINUTE);
+    world.alerts[A].state = 0; /* A ends in the shadow. */
+    notify(SIDE_PRODUCTION, /*firing=*/0, /*resolved=*/A);
+    notify(SIDE_SHADOW, /*firing=*/0, /*resolved=*/A);
+    advance_s(3 * MINUTE);
     world.alerts[A].updated_at = world.now;
-    pass(10);
-    fire(B, 0);
-    notify(SIDE_SHADOW, B, 0);
-    pass(3 * MINUTE);
-    world.alerts[B].state = 0;
-    expect("matching explained", "no flush");
+    advance_s(10);
+    fire(B, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/B, /*resolved=*/0);
+    advance_s(3 * MINUTE);
+    world.alerts[B].state = 0; /* B ends in the shadow. */
+    expect_verdicts("matching explained", /*reason=*/"no flush");
 }
 
+/* Both sides resolve A (matching). Production lists it as firing again 30 s later, which is
+ * explained because the shadow had notified of that incident. */
 static void alert_that_the_shadow_has_just_resolved_is_not_missing(void **state)
 {
     (void)state;
     both_notify_of_a();
-    world.alerts[A].state = 0;
-    notify(SIDE_SHADOW, 0, A);
-    notify(SIDE_PRODUCTION, 0, A);
-    pass(30);
-    notify(SIDE_PRODUCTION, A, 0); /* A member has not received the resolution. */
-    expect("matching explained", "already notified");
+    world.alerts[A].state = 0; /* A ends in the shadow. */
+    notify(SIDE_SHADOW, /*firing=*/0, /*resolved=*/A);
+    notify(SIDE_PRODUCTION, /*firing=*/0, /*resolved=*/A);
+    advance_s(30);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0); /* A member missed the resolution. */
+    expect_verdicts("matching explained", /*reason=*/"already notified");
 }
 
+/* The alert ends in the shadow, but only production sends a resolution. */
 static void lost_resolution_is_missing(void **state)
 {
     (void)state;
     both_notify_of_a();
-    world.alerts[A].state = 0;
-    pass(MINUTE);
-    notify(SIDE_PRODUCTION, 0, A);
-    expect("missing", "resolution");
+    world.alerts[A].state = 0; /* A ends in the shadow. */
+    advance_s(MINUTE);
+    notify(SIDE_PRODUCTION, /*firing=*/0, /*resolved=*/A);
+    expect_verdicts("missing", /*reason=*/"resolution");
 }
 
+/* Only the shadow sends a resolution, while the alert is still firing. */
 static void false_resolution_is_extra(void **state)
 {
     (void)state;
     both_notify_of_a();
-    notify(SIDE_SHADOW, 0, A);
-    expect("extra", "resolution");
+    notify(SIDE_SHADOW, /*firing=*/0, /*resolved=*/A);
+    expect_verdicts("extra", /*reason=*/"resolution");
 }
 
+/* Only production sends a resolution. That is explained, because the shadow holds the alert as
+ * stale: it could not renew its copy. */
 static void resolution_of_a_stale_alert_differs_in_timing(void **state)
 {
     (void)state;
     both_notify_of_a();
     world.alerts[A].state = SHADOW_STALE;
-    notify(SIDE_PRODUCTION, 0, A);
-    expect("explained", "stale");
+    notify(SIDE_PRODUCTION, /*firing=*/0, /*resolved=*/A);
+    expect_verdicts("explained", /*reason=*/"stale");
 }
 
+/* The shadow notifies of A a second time. This is no duplicate, because tocsin reminds the receiver
+ * before it resumes a postponed escalation. */
 static void reminder_after_a_postponed_step_is_explained(void **state)
 {
     (void)state;
     both_notify_of_a();
     world.alerts[A].was_postponed = true;
-    notify(SIDE_SHADOW, A, 0);
-    expect("explained", "postponed");
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("explained", /*reason=*/"postponed");
 }
 
+/* Only production sends a resolution. With mute_action (resolves_muted), the shadow may be waiting
+ * for muted alerts of the group, so the comparison cannot decide. */
 static void resolution_withheld_by_mute_action_is_unknown(void **state)
 {
     (void)state;
     world.route.resolves_muted = true;
     both_notify_of_a();
-    world.alerts[A].state = 0;
-    notify(SIDE_PRODUCTION, 0, A);
-    expect("unknown", "mute_action");
+    world.alerts[A].state = 0; /* A ends in the shadow. */
+    notify(SIDE_PRODUCTION, /*firing=*/0, /*resolved=*/A);
+    expect_verdicts("unknown", /*reason=*/"mute_action");
 }
 
+/* Without send_resolved, a logged resolution reaches no receiver. There is no new verdict, and the
+ * last reason is still that of the first notification. */
 static void unsent_resolution_gets_no_verdict(void **state)
 {
     (void)state;
     world.route.send_resolved = false;
     both_notify_of_a();
-    notify(SIDE_PRODUCTION, 0, A);
-    expect("", "Both");
+    notify(SIDE_PRODUCTION, /*firing=*/0, /*resolved=*/A);
+    expect_verdicts("", /*reason=*/"Both");
 }
 
+/* After the repeat_interval of 4 hours, only the shadow repeats, which is a difference.
+ * Production's repeat an hour later is explained, because the shadow's next one is not due yet. */
 static void repeats_may_drift_but_not_stop(void **state)
 {
     (void)state;
     both_notify_of_a();
-    pass(4 * HOUR);
-    notify(SIDE_SHADOW, A, 0);
-    expect("extra", "repeat_interval");
-    pass(HOUR);
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("explained", "not due");
+    advance_s(4 * HOUR);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("extra", /*reason=*/"repeat_interval");
+    advance_s(HOUR);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("explained", /*reason=*/"not due");
 }
 
+/* Production repeats after one hour, and the expiry of its log entries shows that this is its
+ * repeat_interval. The shadow's is 4 hours, so it sends nothing. */
 static void longer_repeat_interval_is_missing(void **state)
 {
     (void)state;
     world.logged_repeat_ms = HOUR * 1000;
     both_notify_of_a();
-    pass(HOUR);
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("missing", "repeat_interval");
+    advance_s(HOUR);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("missing", /*reason=*/"repeat_interval");
 }
 
+/* Only the shadow notifies, on a route derived from an escalation step, which Alertmanager
+ * lacks. */
 static void escalation_is_explained(void **state)
 {
     (void)state;
     world.route.kind = SHADOW_ROUTE_DERIVED;
-    fire(A, 0);
-    notify(SIDE_SHADOW, A, 0);
-    expect("explained", "escalation");
+    fire(A, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("explained", /*reason=*/"escalation");
 }
 
+/* Only the shadow is seen to notify, but production cannot be polled and may have done so too. The
+ * gap covers all 8 minutes that expect_verdicts() waits. */
 static void failed_polls_make_a_difference_unknown(void **state)
 {
     (void)state;
-    fire(A, 0);
-    notify(SIDE_SHADOW, A, 0);
+    fire(A, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
     world.is_unreachable = true;
-    expect("unknown", "not observed");
+    expect_verdicts("unknown", /*reason=*/"not observed");
     assert_int_equal(world.gap_ms, 8 * MINUTE * 1000);
 }
 
+/* Production notified of A before the first poll, so the shadow counts as having done so too. It
+ * must therefore send the resolution, and is reported when only production does. */
 static void entries_of_the_first_poll_start_both_sides(void **state)
 {
     (void)state;
-    restart(SIZE_MAX);
-    notify(SIDE_PRODUCTION, A, 0);
-    fire(A, 0);
-    pass(HOUR);
-    world.alerts[A].state = 0;
-    notify(SIDE_PRODUCTION, 0, A);
-    expect("missing", "resolution");
+    restart_comparison(/*bytes_max=*/SIZE_MAX);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    fire(A, /*muted=*/0);
+    advance_s(HOUR);
+    world.alerts[A].state = 0; /* A ends in the shadow. */
+    notify(SIDE_PRODUCTION, /*firing=*/0, /*resolved=*/A);
+    expect_verdicts("missing", /*reason=*/"resolution");
 }
 
+/* Both sides notify, but a limit of one byte cannot hold their notifications. The period must count
+ * as not observed. */
 static void memory_limit_causes_a_gap_and_no_difference(void **state)
 {
     (void)state;
-    restart(1);
-    pass(10 * MINUTE);
-    fire(A, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    notify(SIDE_SHADOW, A, 0);
-    expect("unknown", "not observed");
+    restart_comparison(/*bytes_max=*/1);
+    advance_s(10 * MINUTE);
+    fire(A, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("unknown", /*reason=*/"not observed");
 }
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
+/* Both sides report A as firing and B as resolved (matching). After A is silenced, the shadow sends
+ * B's resolution again. That is explained, because Prometheus repeats resolutions. */
 static void resolution_repeated_beside_a_muted_alert_is_no_difference(void **state)
 {
     (void)state;
     both_notify_of_a();
-    notify(SIDE_SHADOW, A, B);
-    notify(SIDE_PRODUCTION, A, B);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/B);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/B);
     world.alerts[A].state |= SHADOW_SILENCED;
-    pass(5 * MINUTE);
-    notify(SIDE_SHADOW, 0, B);
-    expect("matching explained", "were muted");
+    advance_s(5 * MINUTE);
+    notify(SIDE_SHADOW, /*firing=*/0, /*resolved=*/B);
+    expect_verdicts("matching explained", /*reason=*/"were muted");
 }
 
 static void incidents_are_counted_by_the_side_that_notified(void **state)
@@ -509,91 +581,105 @@ static void incidents_are_counted_by_the_side_that_notified(void **state)
     (void)state;
     both_notify_of_a();
     assert_int_equal(world.late_incidents, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    fire(B, 0);
-    notify(SIDE_PRODUCTION, A | B, 0);
-    pass(8 * MINUTE);
+
+    /* A counts once for both sides, despite this duplicate. Only production notifies of B. */
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    fire(B, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A | B, /*resolved=*/0);
+    advance_s(8 * MINUTE);
     assert_int_equal(world.incidents[SIDE_BOTH], 1);
     assert_int_equal(world.incidents[SIDE_PRODUCTION], 1);
 
-    notify(SIDE_PRODUCTION, A, B);
-    fire(B, 0);
-    notify(SIDE_SHADOW, A | B, 0);
-    pass(8 * MINUTE);
+    /* B is resolved and fires again. Only the shadow notifies of this second incident. */
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/B);
+    fire(B, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A | B, /*resolved=*/0);
+    advance_s(8 * MINUTE);
     assert_int_equal(world.incidents[SIDE_BOTH], 1);
     assert_int_equal(world.incidents[SIDE_SHADOW], 1);
 }
 
+/* Production notifies two minutes after the alert has ended, as it would when retrying a failed
+ * delivery. Neither that notification nor the shadow's timely one can be judged. */
 static void retry_after_the_end_of_the_alert_is_unknown(void **state)
 {
     (void)state;
-    fire(A, 0);
-    notify(SIDE_SHADOW, A, 0);
-    pass(MINUTE);
-    world.alerts[A].state = 0;
-    pass(2 * MINUTE);
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("unknown unknown", "retried");
+    fire(A, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    advance_s(MINUTE);
+    world.alerts[A].state = 0; /* A ends in the shadow. */
+    advance_s(2 * MINUTE);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("unknown unknown", /*reason=*/"retried");
 }
 
+/* Both sides notify of A and of its resolution, which gives two matches. A then fires again only in
+ * production. The first incident must not excuse the shadow. */
 static void second_incident_that_never_arrived_is_missing(void **state)
 {
     (void)state;
-    fire(A, 0);
-    notify(SIDE_SHADOW, A, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    world.alerts[A].state = 0;
-    pass(5 * MINUTE);
-    notify(SIDE_SHADOW, 0, A);
-    notify(SIDE_PRODUCTION, 0, A);
-    pass(MINUTE);
-    notify(SIDE_PRODUCTION, A, 0);
-    expect("matching matching missing", "sender");
+    fire(A, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    world.alerts[A].state = 0; /* A ends in the shadow. */
+    advance_s(5 * MINUTE);
+    notify(SIDE_SHADOW, /*firing=*/0, /*resolved=*/A);
+    notify(SIDE_PRODUCTION, /*firing=*/0, /*resolved=*/A);
+    advance_s(MINUTE);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    expect_verdicts("matching matching missing", /*reason=*/"sender");
 }
 
+/* The time from a restart to the first poll, 10 s later, is a gap in the observation of production.
+ * Only the shadow notifies in both cases. A begins after the gap, so its notification is extra. B
+ * begins within the gap, which could hide a notification from production. */
 static void gap_matters_only_after_the_alert_began(void **state)
 {
     (void)state;
-    restart(SIZE_MAX);
-    pass(20);
-    fire(A, 0);
-    notify(SIDE_SHADOW, A, 0);
-    pass(5 * MINUTE);
-    fire(A, 0);
-    expect("extra", "failed to deliver");
+    restart_comparison(/*bytes_max=*/SIZE_MAX);
+    advance_s(20);
+    fire(A, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    advance_s(5 * MINUTE);
+    fire(A, /*muted=*/0);
+    expect_verdicts("extra", /*reason=*/"failed to deliver");
 
-    restart(SIZE_MAX);
-    fire(B, 0);
-    notify(SIDE_SHADOW, B, 0);
-    expect("unknown", "not observed");
+    restart_comparison(/*bytes_max=*/SIZE_MAX);
+    fire(B, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/B, /*resolved=*/0);
+    expect_verdicts("unknown", /*reason=*/"not observed");
 }
 
+/* Both sides notify of A (matching), but only the shadow of B. B ends at about the time of
+ * production's next flush, which may either have failed or have come too late. */
 static void flush_just_before_the_end_of_the_alert_is_unknown(void **state)
 {
     (void)state;
-    fire(A, 0);
-    notify(SIDE_SHADOW, A, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    pass(40);
-    fire(B, 0);
-    pass(4 * MINUTE);
-    notify(SIDE_SHADOW, A | B, 0); /* Production's receiver fails. */
-    fire(B, 0);                    /* The alert ends and fires again between two samples. */
-    world.alerts[B].state = 0;
-    expect("matching unknown", "had a flush due");
+    fire(A, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    advance_s(40);
+    fire(B, /*muted=*/0);
+    advance_s(4 * MINUTE);
+    notify(SIDE_SHADOW, /*firing=*/A | B, /*resolved=*/0); /* Production's receiver fails. */
+    fire(B, /*muted=*/0);      /* The alert ends and fires again between two samples. */
+    world.alerts[B].state = 0; /* B ends in the shadow. */
+    expect_verdicts("matching unknown", /*reason=*/"had a flush due");
 }
 
+/* The incident first counts for the shadow alone. When production notifies an hour later, it moves
+ * to the count for both sides. */
 static void delivery_after_the_window_corrects_the_count(void **state)
 {
     (void)state;
-    fire(A, 0);
-    notify(SIDE_SHADOW, A, 0);
-    pass(HOUR);
+    fire(A, /*muted=*/0);
+    notify(SIDE_SHADOW, /*firing=*/A, /*resolved=*/0);
+    advance_s(HOUR);
     assert_int_equal(world.incidents[SIDE_SHADOW], 1);
 
-    fire(A, 0);
-    notify(SIDE_PRODUCTION, A, 0);
-    pass(HOUR);
+    fire(A, /*muted=*/0);
+    notify(SIDE_PRODUCTION, /*firing=*/A, /*resolved=*/0);
+    advance_s(HOUR);
     assert_int_equal(world.incidents[SIDE_SHADOW], 0);
     assert_int_equal(world.incidents[SIDE_PRODUCTION], 0);
     assert_int_equal(world.incidents[SIDE_BOTH], 1);

@@ -84,6 +84,8 @@ static const struct ack *find_ack(struct query query)
     return ack;
 }
 
+/* The acknowledgement lists the 5000 alerts n=0 to n=4999. An extra label makes a different
+ * alert. */
 static void acknowledgement_covers_only_listed_alerts(void **state)
 {
     (void)state;
@@ -131,7 +133,8 @@ static void acknowledgement_from_a_fast_clock_does_not_cover_the_next_incident(v
         IS_COVERED(.alert = "n=0", .previous_end_s = 150, .firing_since_s = 200, .now_s = 800));
 }
 
-/* If a client omits the start, each replica uses its own time of receipt. */
+/* If a client omits the start, each replica uses its own time of receipt. An incident dated 90 s is
+ * therefore taken for the acknowledged one of 50 s, unless an incident ended in between. */
 static void replicas_may_date_an_incident_differently(void **state)
 {
     (void)state;
@@ -228,7 +231,8 @@ static void marker_set_has_exactly_the_two_markers(void **state)
         ack_is_marker_set(SILENCE_SPEC(.matchers = "tocsin_ack=1, tocsin_ack=0, a=x").sets));
 }
 
-/* The clock of its creator may be a minute ahead. */
+/* The current time is 0. An acknowledgement may be dated up to 60 s ahead, to allow for clock skew,
+ * and may last MAX_AGE_MS. An ordinary silence has no such limits. */
 static void submitted_acknowledgement_has_a_bounded_start_and_age(void **state)
 {
     (void)state;
@@ -257,7 +261,8 @@ static size_t fill_store(struct silence_spec spec)
     return count;
 }
 
-/* The store is full either by memory or by number. */
+/* Silences fill the store up to its memory limit (silences_max is 0, for unlimited), or up to a
+ * count limit of 1. In both cases, at least one acknowledgement must still fit. */
 static void store_full_of_silences_accepts_acknowledgements(void **state)
 {
     (void)state;
@@ -269,6 +274,8 @@ static void store_full_of_silences_accepts_acknowledgements(void **state)
     }
 }
 
+/* Each of 101 acknowledgements covers the incidents that began by its creation. Only the last
+ * covers one that began at 100 s. After its removal, the previous one still applies. */
 static void latest_of_many_acknowledgements_covers_until_removed(void **state)
 {
     (void)state;
@@ -283,6 +290,8 @@ static void latest_of_many_acknowledgements_covers_until_removed(void **state)
     assert_true(IS_COVERED(.alert = "n=2", .firing_since_s = 99, .now_s = 150));
 }
 
+/* The index keeps ACK_OVERLAP_MAX acknowledgements per alert, so one of these is dropped and
+ * counted. That must not be the oldest, which expires last. */
 static void acknowledgement_that_expires_last_is_found(void **state)
 {
     (void)state;

@@ -71,7 +71,9 @@ static void silence_encoding_matches_upstream(void **state)
     assert_bytes(changes.v[0].silence->record, expected);
 }
 
-/* The comments take the message past 127 bytes, where its length prefix grows. */
+/* `counted` is the encoding to which the size limit applies, without the legacy copy of the
+ * matchers. A limit of exactly its size accepts the silence, and one byte less rejects it. The
+ * comment lengths take the message past 127 bytes, where its length prefix grows. */
 static void size_limit_is_exact_and_omits_legacy_matchers(void **state)
 {
     (void)state;
@@ -95,6 +97,7 @@ static void size_limit_is_exact_and_omits_legacy_matchers(void **state)
     }
 }
 
+/* load_silence() supplies the times: a start and an update at 10 s, and an end at 500 s. */
 static void times_author_and_comment_are_read(void **state)
 {
     (void)state;
@@ -108,6 +111,8 @@ static void times_author_and_comment_are_read(void **state)
     assert_false(silence->inert);
 }
 
+/* SET_OF_BOTH holds a="x" and b!="y". The last matcher repeats its type and its name with the wrong
+ * wire types, which must not overwrite the valid values. */
 static void matcher_sets_are_read_and_mistyped_fields_ignored(void **state)
 {
     (void)state;
@@ -139,6 +144,8 @@ static void annotations_are_sorted_and_the_last_duplicate_wins(void **state)
     assert_true(labels_eq(silence->annotations, parse_labels("a=5, m=3, n=4, z=2")));
 }
 
+/* Old Alertmanager versions use the legacy fields for matchers and comments. Each case gives the
+ * protobuf fields that are loaded from disk and those that the store must then hold. */
 static void silence_is_reencoded_only_for_legacy_matchers_and_comments(void **state)
 {
     (void)state;
@@ -180,6 +187,8 @@ static void silence_is_reencoded_only_for_legacy_matchers_and_comments(void **st
     }
 }
 
+/* A silence from 10 s to 500 s is expired at 20 s. The new record must keep its other fields,
+ * including unknown ones such as the unknown_3 that load_silence() adds. */
 static void silence_expiry_preserves_all_fields(void **state)
 {
     (void)state;
@@ -255,6 +264,7 @@ static void record_without_a_silence_is_rejected(void **state)
     assert_string_equal(err.text, "record without silence");
 }
 
+/* The byte 0xff is invalid both as UTF-8 and as a nested message. */
 static void unknown_fields_are_not_validated(void **state)
 {
     (void)state;
@@ -264,6 +274,8 @@ static void unknown_fields_are_not_validated(void **state)
                                           "  unknown_99: '\xff' } expires_at: 1 }")));
 }
 
+/* Each case repeats a field `limit` times, which is valid, and then once more, which is not. In the
+ * first, the matcher in the set counts towards the same limit as the legacy matchers. */
 static void record_has_exact_limits_for_matchers_and_annotations(void **state)
 {
     (void)state;
@@ -306,6 +318,8 @@ static void record_is_limited_to_4_mib(void **state)
     assert_string_equal(err.text, "silence too large: 4194305 bytes");
 }
 
+/* Each record has the valid matcher a=x, and one with an unknown type or an invalid regex. It is
+ * stored, but cannot be fetched and mutes nothing. */
 static void silence_with_one_invalid_matcher_is_hidden(void **state)
 {
     (void)state;
@@ -324,7 +338,8 @@ static void silence_with_one_invalid_matcher_is_hidden(void **state)
     }
 }
 
-/* A client could not expire such a silence. An ID may have 72 bytes, twice as many as a UUID. */
+/* A client could not expire a silence whose ID does not fit into a URL path, so the store ignores
+ * it. An ID may have 72 bytes, twice as many as a UUID. */
 static void id_must_be_usable_in_a_request_path(void **state)
 {
     (void)state;
@@ -339,6 +354,8 @@ static void id_must_be_usable_in_a_request_path(void **state)
     assert_int_equal(silence_store_count(store), 1);
 }
 
+/* A peer's record is ignored if it is past its expires_at, or was updated at YEAR_9999_S or later.
+ * The same record is always loaded from disk. */
 static void times_are_checked_for_peers_but_not_for_the_disk(void **state)
 {
     (void)state;
@@ -405,6 +422,9 @@ static void record_of_512_bytes_counts_twice_in_a_slice(void **state)
     assert_int_equal(merge_slice(concat(large, large), /*records_max=*/2), large.n);
 }
 
+/* merge_slice() does a limited amount of work and returns the bytes consumed. It must stop after
+ * the invalid record, although 100 records are allowed. The error is not counted as a load
+ * error. */
 static void uncompilable_record_takes_a_whole_slice_and_is_counted(void **state)
 {
     (void)state;
@@ -417,6 +437,8 @@ static void uncompilable_record_takes_a_whole_slice_and_is_counted(void **state)
     assert_int_equal(counter_get(&stats()->compile_errors_load), 0);
 }
 
+/* Both silences have ended by 20 s. state_size counts both, and the other gauges only the valid
+ * one. */
 static void uncompilable_silence_counts_only_in_the_state_size(void **state)
 {
     (void)state;

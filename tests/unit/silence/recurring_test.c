@@ -11,7 +11,8 @@
 #include "silence/recurring.h"
 #include "silence/silence.h"
 
-/* A recurring silence names its time interval in two matchers that contradict each other. */
+/* A recurring silence names its time interval N in two contradictory matchers, tocsin_during=N and
+ * tocsin_during="not N". An empty `interval` means that the set is not recognized as recurring. */
 static void interval_needs_exactly_both_markers_and_a_matcher(void **state)
 {
     (void)state;
@@ -68,6 +69,7 @@ static struct zone *central_europe(void)
     return zone;
 }
 
+/* Adds a silence for team=~"d.+" that lasts a week and applies during the time interval "night". */
 static void add_silence(struct silence_store *store, struct wire_time now)
 {
     struct arena arena;
@@ -116,10 +118,10 @@ static void check_windows(const char *start, const int64_t *changes, size_t coun
                                       .updated_at = now };
     struct alert_slot *slot;
     alert_store_put(alerts, now, &alert, &slot);
-    assert_int_equal(silencer_query(silencer, now, slot, NULL, 0), 0);
+    assert_int_equal(silencer_query(silencer, now, slot, /*ids=*/NULL, /*ids_max=*/0), 0);
 
     add_silence(store, now);
-    while (silencer_step(silencer, 10))
+    while (silencer_step(silencer, /*slots_max=*/10))
         continue;
 
     for (size_t i = 0; i < count; i++) {
@@ -127,7 +129,8 @@ static void check_windows(const char *start, const int64_t *changes, size_t coun
         const bool is_muting = i % 2 == 1;
         for (; now.s < expected_s; now.s += 20) {
             int64_t change_s = 0;
-            assert_int_equal(silencer_query(silencer, now, slot, NULL, 0), is_muting);
+            assert_int_equal(silencer_query(silencer, now, slot, /*ids=*/NULL, /*ids_max=*/0),
+                             is_muting);
             assert_int_equal(silencer_predict(silencer, now, alert.labels), is_muting);
             assert_true(silence_store_next_transition(store, now).s <= expected_s);
             assert_true(time_intervals_next_change(&interval, 1, now.s, &change_s));
@@ -137,9 +140,9 @@ static void check_windows(const char *start, const int64_t *changes, size_t coun
 
     /* The last change begins a window. Removing the interval takes effect within the same
      * second. */
-    assert_int_equal(silencer_query(silencer, now, slot, NULL, 0), 1);
-    silence_store_set_intervals(store, NULL);
-    assert_int_equal(silencer_query(silencer, now, slot, NULL, 0), 0);
+    assert_int_equal(silencer_query(silencer, now, slot, /*ids=*/NULL, /*ids_max=*/0), 1);
+    silence_store_set_intervals(store, /*intervals=*/NULL);
+    assert_int_equal(silencer_query(silencer, now, slot, /*ids=*/NULL, /*ids_max=*/0), 0);
 
     silencer_free(silencer);
     silence_store_free(store);
@@ -148,6 +151,8 @@ static void check_windows(const char *start, const int64_t *changes, size_t coun
     zone_release(interval.zone);
 }
 
+/* The silence applies from 01:30 to 02:30 Central European time, and summer time begins in the
+ * second night. `changes` are the times after the start at which muting begins and ends in turn. */
 static void window_ends_early_when_its_end_is_skipped(void **state)
 {
     (void)state;
@@ -159,6 +164,8 @@ static void window_ends_early_when_its_end_is_skipped(void **state)
     check_windows("2027-03-27T00:00:00Z", changes, ARRAY_LEN(changes));
 }
 
+/* The silence applies from 01:30 to 02:30 Central European time, and 03:00 becomes 02:00 in the
+ * first night. `changes` are the times after the start at which muting begins and ends in turn. */
 static void window_opens_again_in_the_repeated_hour(void **state)
 {
     (void)state;
@@ -170,6 +177,7 @@ static void window_opens_again_in_the_repeated_hour(void **state)
     check_windows("2027-10-30T23:00:00Z", changes, ARRAY_LEN(changes));
 }
 
+/* The silence refers to the time interval "night". The gauge counts it until that is configured. */
 static void silence_with_an_unknown_interval_is_counted(void **state)
 {
     (void)state;

@@ -114,6 +114,9 @@ static void new_silence_mutes_before_background_matching_runs(void **state)
     assert_int_equal(count_silences(alert, at_s(501)), 0);
 }
 
+/* Two alerts end at 10 s and are garbage collected, but stay referenced, as by an aggregation
+ * group. A later silence must mute both the one that fires again and the one that stays
+ * resolved. */
 static void new_silence_mutes_a_resolved_alert_that_a_group_holds(void **state)
 {
     (void)state;
@@ -150,6 +153,8 @@ static void pending_silence_takes_effect_by_the_clock_alone(void **state)
     assert_int_equal(count_silences(alert, at_s(100)), 1);
 }
 
+/* At 4000 s, a query finds the silence expired. After the clock is corrected to 10 s, it must mute
+ * both that alert and a new one. */
 static void silence_mutes_again_after_the_clock_is_set_back(void **state)
 {
     (void)state;
@@ -167,6 +172,7 @@ static void silence_mutes_again_after_the_clock_is_set_back(void **state)
         count_silences(POST_ALERT(.instance = 2, .now_s = 10, .ends_s = 9000), at_s(10)), 1);
 }
 
+/* The alert of instance 1 has the label job=j1. */
 static void expiring_a_silence_unmutes_at_once(void **state)
 {
     (void)state;
@@ -194,6 +200,7 @@ static void cached_silence_match_needs_no_search_or_allocation(void **state)
     assert_int_equal(alloc_count() - allocations, 0);
 }
 
+/* The query counts all 20 silences, but writes only the five IDs that fit. */
 static void silence_ids_of_an_alert_are_ordered_and_capped(void **state)
 {
     (void)state;
@@ -207,6 +214,7 @@ static void silence_ids_of_an_alert_are_ordered_and_capped(void **state)
         assert_true(str_cmp(ids[i - 1], ids[i]) < 0);
 }
 
+/* Scanning 5000 alerts at 500 per step takes about ten steps. Instance i17 matches the pattern. */
 static void silence_matching_runs_in_bounded_steps(void **state)
 {
     (void)state;
@@ -389,7 +397,8 @@ static void over_eight_new_silences_are_matched_through_the_index(void **state)
     }
 }
 
-/* The cached silences have expired or are pending, and one that is not cached is active. */
+/* Far more silences match than the alert can cache: many until 10 s, and many from 100 s to 110 s.
+ * The two single silences that are added last must still mute it at 25 s and 205 s. */
 static void alert_is_muted_by_silence_beyond_match_cache_limit(void **state)
 {
     (void)state;
@@ -439,7 +448,8 @@ static void extending_either_expired_silence_mutes_new_alert(void **state)
     }
 }
 
-/* The alert has cached the silence only if it was queried before the silence ended. */
+/* A peer extends an ended silence to 900 s, with the same matcher or another that also matches the
+ * alert. It must mute the alert again, whether or not a query had cached the old version. */
 static void silence_changed_by_peer_updates_cached_alert_matches(void **state)
 {
     (void)state;
@@ -478,7 +488,9 @@ static void silence_changed_by_peer_updates_cached_alert_matches(void **state)
     }
 }
 
-/* An unknown matcher type decodes like `=`, so the versions appear to have the same matchers. */
+/* A peer sends versions of one silence that are alternately valid and invalid. The unknown matcher
+ * type decodes like `=`, so they appear to have the same matchers. Only the valid ones may mute the
+ * alerts, which all have job=j1. */
 static void silence_mutes_only_while_its_latest_matchers_compile(void **state)
 {
     (void)state;
@@ -500,6 +512,8 @@ static void silence_mutes_only_while_its_latest_matchers_compile(void **state)
     }
 }
 
+/* The first query searches the index and caches all silences while they are pending. The second
+ * finds them active without another search. */
 static void alert_caches_256_silences(void **state)
 {
     (void)state;
@@ -534,6 +548,9 @@ static void overflowing_cache_suffices_while_a_cached_silence_is_active(void **s
     assert_int_equal(index_searches(), searches);
 }
 
+/* Successive versions of one silence are loaded: new, unchanged, shortened, extended, with an empty
+ * set that matches nothing, and with another matcher. silencer_pending() tells whether the version
+ * has to be matched against the alerts. */
 static void only_new_matchers_or_a_later_end_need_matching(void **state)
 {
     (void)state;
@@ -558,6 +575,8 @@ static void only_new_matchers_or_a_later_end_need_matching(void **state)
     }
 }
 
+/* With slots_max=1, a step handles one queued silence. A single step shows that it was queued
+ * once. */
 static void silence_that_changes_twice_is_matched_once(void **state)
 {
     (void)state;
@@ -601,18 +620,19 @@ static void silences_that_arrive_faster_than_matching_are_all_matched(void **sta
         assert_int_equal(count_silences(POST_ALERT(.instance = i), at_s(0)), 1);
 }
 
+/* silencer_query_cached() does no matching, so it finds the silence only after a full query. */
 static void cached_query_reports_only_known_matches(void **state)
 {
     (void)state;
     struct alert_slot *alert = POST_ALERT(.instance = 1);
     SET_SILENCE(.matchers = "instance=i1");
     assert_false(silencer_has_cached(alert));
-    assert_int_equal(silencer_query_cached(silencer, at_s(0), alert, NULL, 0), 0);
+    assert_int_equal(silencer_query_cached(silencer, at_s(0), alert, NULL, /*ids_max=*/0), 0);
 
     count_silences(alert, at_s(0));
 
     assert_true(silencer_has_cached(alert));
-    assert_int_equal(silencer_query_cached(silencer, at_s(0), alert, NULL, 0), 1);
+    assert_int_equal(silencer_query_cached(silencer, at_s(0), alert, NULL, /*ids_max=*/0), 1);
 }
 
 static void free_accepts_null(void **state)
@@ -668,6 +688,8 @@ static void sliced_query_finds_active_and_pending_silences(void **state)
     assert_int_equal(count_silences(alert, at_s(100)), 6);
 }
 
+/* The three costly patterns spread the query over several calls. All four silences match the alert,
+ * whose `path` label is 4000 times "x". */
 static void sliced_query_finds_a_silence_older_than_the_costly_ones(void **state)
 {
     (void)state;
@@ -679,6 +701,8 @@ static void sliced_query_finds_a_silence_older_than_the_costly_ones(void **state
     assert_int_equal(count_silences_in_slices(post_alert_with_long_label(), at_s(0)), 4);
 }
 
+/* The first query gives the alert an empty cache. Six matching silences then arrive, whose patterns
+ * are too costly to evaluate in one call. */
 static void new_costly_silences_are_added_to_a_cache_in_slices(void **state)
 {
     (void)state;
@@ -691,6 +715,8 @@ static void new_costly_silences_are_added_to_a_cache_in_slices(void **state)
     assert_int_equal(count_silences_in_slices(alert, at_s(0)), 6);
 }
 
+/* The alert's cache overflows with silences that end at 10 s. The query at 20 s must rebuild it
+ * over several calls, and find the six costly silences, which are the only active ones then. */
 static void overflowing_cache_is_rebuilt_in_slices(void **state)
 {
     (void)state;
@@ -710,6 +736,8 @@ static void overflowing_cache_is_rebuilt_in_slices(void **state)
     assert_int_equal(count_silences(alert, at_s(200)), SILENCER_IDS_MAX);
 }
 
+/* A query is costly while an expensive pattern has yet to be run on the alert's long `path` label.
+ * It is cheap for an alert without that label, and once the result is cached. */
 static void query_is_costly_only_until_a_costly_silence_is_matched(void **state)
 {
     (void)state;
@@ -733,6 +761,8 @@ static void query_is_costly_only_until_a_costly_silence_is_matched(void **state)
     assert_true(silencer_query_is_costly(silencer, alert));
 }
 
+/* Only one of the silences names instance i1. silencer_steps() measures the work of matching, which
+ * must stay well below one unit per silence. */
 static void silences_for_other_values_add_no_matching_cost(void **state)
 {
     (void)state;
@@ -747,6 +777,8 @@ static void silences_for_other_values_add_no_matching_cost(void **state)
     assert_in_range(silencer_steps(silencer) - steps_before, 1, SILENCES / 2);
 }
 
+/* 50 silences end one after another, the last at 500 s. With 80 of 100 MiB in use, a new alert
+ * lists at most eight of them. It must still be muted until the last has ended. */
 static void alert_stays_muted_if_memory_has_no_room_for_its_list(void **state)
 {
     (void)state;

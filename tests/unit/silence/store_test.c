@@ -125,6 +125,7 @@ static void end_must_be_set_and_not_before_the_start(void **state)
     assert_string_equal(err.text, "invalid silence: invalid zero end timestamp");
 }
 
+/* The value is invalid UTF-8, and "Y" is its 257th byte. */
 static void error_quotes_only_256_bytes_of_a_value(void **state)
 {
     (void)state;
@@ -142,6 +143,8 @@ static void comment_must_be_valid_utf8(void **state)
     assert_false(IS_ACCEPTED(.comment = "\xff"));
 }
 
+/* Both requests update an unknown ID. The second also has an invalid matcher, which is reported
+ * first. */
 static void unknown_id_is_not_found_after_validation(void **state)
 {
     (void)state;
@@ -274,6 +277,8 @@ static void new_matchers_replace_an_active_silence(void **state)
     assert_time_equal(stored(new_id)->starts_at, at_s(20));
 }
 
+/* Moving the start into the past replaces the silence, so the pending original is expired at 20
+ * s. */
 static void replaced_pending_silence_starts_and_ends_now(void **state)
 {
     (void)state;
@@ -567,6 +572,8 @@ static void unverified_silence_yields_once_to_a_different_copy(void **state)
     assert_false(is_relayed(at_s(10), RECORD(.id = "id", .ends_s = 400)));
 }
 
+/* A local expiry is prepared at 20 s. Before it is applied, a peer's newer version extends the
+ * silence (a=x) to 700 s. That version must stay in force. */
 static void planned_change_loses_to_newer_peer_record(void **state)
 {
     (void)state;
@@ -592,7 +599,8 @@ static void records_are_relayed_unchanged_with_unknown_fields(void **state)
     assert_bytes(relayed, message);
 }
 
-/* An old peer treats a record without that field as matching everything. */
+/* The record has only a matcher set, so the store adds a copy in the legacy matchers field. An old
+ * peer would treat a record without that field as matching everything. */
 static void relayed_record_gets_legacy_matchers_field(void **state)
 {
     (void)state;
@@ -616,6 +624,8 @@ static void old_comments_become_author_and_comment(void **state)
     assert_str(stored(STR("id"))->comment, "upgrade");
 }
 
+/* One record has no matchers, and the other has an empty set beside a valid one. Both are stored,
+ * and the snapshot on disk has the second, but peers get neither. */
 static void silence_without_matchers_matches_nothing_and_is_never_sent(void **state)
 {
     (void)state;
@@ -630,6 +640,7 @@ static void silence_without_matchers_matches_nothing_and_is_never_sent(void **st
     assert_contains(snapshot_file(), "empty");
 }
 
+/* Both silences begin with the default matcher a=x. After the update, only "other" matches. */
 static void update_with_an_empty_set_stops_a_silence_from_matching(void **state)
 {
     (void)state;
@@ -649,6 +660,8 @@ static void count_compile_error(void *count, struct str id, const struct err *wh
     ++*(int *)count;
 }
 
+/* The silence "bad" has an invalid regex. It is reported once and still sent to peers, but lookups,
+ * matching and views see only "good", which has the default matcher a=x. */
 static void uncompilable_silence_is_stored_but_hidden(void **state)
 {
     (void)state;
@@ -682,6 +695,7 @@ static void new_matchers_under_a_known_id_take_effect(void **state)
     assert_int_equal(count_matching("a=y", at_s(22)), 1);
 }
 
+/* Every truncation of a record is invalid, and so is a valid record followed by a corrupt one. */
 static void one_bad_record_rejects_the_message(void **state)
 {
     (void)state;
@@ -713,7 +727,9 @@ static void state_encoded_in_slices_is_the_whole_state(void **state)
     buf_deinit(&out);
 }
 
-/* The peer misses the change, and returns after the retention has passed. */
+/* A silence of a year is shortened, expired, or both. The peer misses that, and returns with the
+ * original after the retention has passed. The store's hidden record (tombstone) must win on
+ * both. */
 static void stale_replica_cannot_restore_a_silence_that_ended_early(void **state)
 {
     (void)state;
@@ -878,6 +894,8 @@ static void assert_totals_are_right(struct wire_time now)
         assert_int_equal(silence_store_next_transition(store, now).s, next_change_s);
 }
 
+/* Silences are created at random times, and every fifth is expired. At other random times, the
+ * gauges and the next transition must agree with a count over all silences. */
 static void totals_follow_changes_and_a_clock_that_jumps(void **state)
 {
     (void)state;
@@ -958,6 +976,8 @@ static void query_skips_indexed_silences_for_other_values(void **state)
     }
 }
 
+/* The prefixes are svc1, svc1-, svc12- and svc2. A query examines (scans) only the silences whose
+ * prefix begins the label's value. */
 static void regex_is_indexed_by_its_literal_prefix(void **state)
 {
     (void)state;
@@ -984,6 +1004,8 @@ static void regex_is_indexed_by_its_literal_prefix(void **state)
     }
 }
 
+/* count_scanned() returns how many silences the index selects for these labels. The first silence
+ * is indexed by b=1, so every query here examines it. */
 static void silence_is_indexed_by_its_least_used_matcher(void **state)
 {
     (void)state;
@@ -1008,6 +1030,8 @@ static void silence_that_matches_through_two_sets_counts_once(void **state)
     assert_int_equal(count_matching("a=z, b=1", at_s(1)), 1);
 }
 
+/* All three silences have expired at 501 s. count_scanned() runs a query and returns how many
+ * matcher sets it found in the index. */
 static void query_unindexes_one_expired_silence_and_gc_all(void **state)
 {
     (void)state;
@@ -1022,6 +1046,8 @@ static void query_unindexes_one_expired_silence_and_gc_all(void **state)
     assert_int_equal(count_scanned("a=x, b=1", at_s(501)), 0);
 }
 
+/* A query for an unrelated value skips the indexed silence with 256 alternatives, but must examine
+ * the one with 257. Both still match their values. */
 static void regex_of_up_to_256_literals_is_indexed(void **state)
 {
     (void)state;
@@ -1041,6 +1067,8 @@ static void regex_of_up_to_256_literals_is_indexed(void **state)
     buf_deinit(&matcher);
 }
 
+/* Five pairs of silences end 10 s apart, in another order than they were created. Each garbage
+ * collection must remove exactly one more pair from the index. */
 static void silences_that_share_a_value_leave_the_index_in_any_order(void **state)
 {
     (void)state;
@@ -1108,6 +1136,7 @@ static void count_limit_rejects_creation_and_replacement_but_no_update(void **st
     assert_true(IS_ACCEPTED(.id = id, .now_s = 1, .matchers = "a=x", .ends_s = 600));
 }
 
+/* silence_store_set() only plans the silence. It is not stored yet, but reserves the only place. */
 static void planned_silence_counts_towards_the_limit_until_discarded(void **state)
 {
     (void)state;
@@ -1230,6 +1259,8 @@ static void lists_of_2000_hosts_are_accepted_and_match(void **state)
     }
 }
 
+/* Costly patterns share the budget SILENCE_COMPLEX_STEPS_TOTAL. The test adds copies of one silence
+ * until that is used up. */
 static void complex_silences_share_a_limit_until_one_expires(void **state)
 {
     (void)state;
@@ -1348,7 +1379,8 @@ static void expired_silences_never_fill_the_store(void **state)
     assert_true(is_relayed(at_s(SILENCES), RECORD(.id = "active", .ends_s = 2 * SILENCES)));
 }
 
-/* A peer can exceed the limit. Each silence here takes a twentieth of it. */
+/* A peer's silences are accepted beyond the memory limit: these take 3 MiB of 2 MiB. Once they have
+ * expired, the store discards (strips) their content until at most 1 MiB remains. */
 static void expired_silences_beyond_the_limit_are_stripped(void **state)
 {
     (void)state;
@@ -1387,6 +1419,8 @@ static void stripped_silence_still_supersedes_its_active_version(void **state)
     assert_null(silence_store_get(peer, id));
 }
 
+/* Both nodes have the expired silence. Filling the local store strips its copy, which loses its
+ * content and is hidden. After a state exchange, each node must still have its own form. */
 static void stripped_and_complete_copy_do_not_replace_each_other(void **state)
 {
     (void)state;
@@ -1420,6 +1454,8 @@ static void silence_stripped_by_a_fast_clock_returns_from_a_peer(void **state)
     assert_int_equal(silence_state_at(stored(id), at_s(10)), SILENCE_ACTIVE);
 }
 
+/* Ann adds small or large silences until she is rejected. She gets between a quarter and half of
+ * the memory limit, and Bob can still add 100 silences. */
 static void one_author_uses_free_memory_but_leaves_room(void **state)
 {
     (void)state;
@@ -1435,6 +1471,8 @@ static void one_author_uses_free_memory_but_leaves_room(void **state)
     }
 }
 
+/* The new silence is as large as the whole memory limit and can never fit. The store must not
+ * discard the expired silence in an attempt to make room. */
 static void rejected_silence_strips_no_expired_ones(void **state)
 {
     (void)state;

@@ -76,7 +76,8 @@ static void expect_in_order(struct history *history, int firings, int notificati
 }
 
 /* The local replica was down after minute 100. One peer lacks part of that time, and the other has
- * all 10000 minutes. Each saw the same firings at slightly different times. */
+ * all 10000 minutes. Each saw the same firings at slightly different times. Each minute has one
+ * firing and one notification, which must be stored exactly once, also after a restart. */
 static void downtime_is_filled_once_from_peers_with_gaps(void **state)
 {
     (void)state;
@@ -111,7 +112,8 @@ static void downtime_is_filled_once_from_peers_with_gaps(void **state)
     history_free(whole);
 }
 
-/* The retention reaches back to minute 91, which leaves the events of ten minutes. */
+/* The retention reaches back to minute 91, which leaves the events of ten minutes. Each minute has
+ * one notification and one firing. Firings are fetched only from a peer that shares alerts. */
 static void new_replica_fetches_within_retention_and_sharing(void **state)
 {
     (void)state;
@@ -130,7 +132,9 @@ static void new_replica_fetches_within_retention_and_sharing(void **state)
     }
 }
 
-/* The replica was running, so it fetches only the notifications. It observes firings itself. */
+/* Each minute has one firing and one notification, and a partition hid minutes 11 to 90. The
+ * replica was running and observes firings itself, so it keeps its own 20 and fetches only the
+ * missing notifications. */
 static void partition_is_repaired_despite_newer_events(void **state)
 {
     (void)state;
@@ -172,13 +176,14 @@ static void unresponsive_and_departed_peers_are_skipped(void **state)
     history_free(local);
 }
 
-/* Starts a replica at NOW whose history ends at minute 1, and lets it catch up with two peers. Each
- * peer has one firing. Returns how many of those two the replica accepts. */
+/* The input of count_accepted_firings(). The first peer joins at NOW. */
 struct two_peers {
     wall_ms first_firing_at, second_firing_at;
     int64_t second_joins_after_ms;
 };
 
+/* Starts a replica at NOW whose history ends at minute 1, and lets it catch up with two peers. Each
+ * peer has one firing. Returns how many of those two the replica accepts. */
 static int count_accepted_firings(struct two_peers peers)
 {
     struct history *local = history_new(HISTORY_BYTES_MAX);
@@ -209,6 +214,8 @@ static int count_accepted_firings(struct two_peers peers)
     return counts.of_kind[HISTORY_FIRING];
 }
 
+/* The replica was down from just after MINUTE_MS up to and including NOW. Two peers each offer one
+ * firing, just inside or just outside that period. */
 static void firings_are_fetched_only_for_the_downtime(void **state)
 {
     (void)state;
@@ -219,6 +226,8 @@ static void firings_are_fetched_only_for_the_downtime(void **state)
     assert_int_equal(count_accepted_firings(outside), 0);
 }
 
+/* Two peers each offer a firing of the same alert from this replica's downtime. Firings 10 s apart
+ * are stored as one event, and firings 20 s apart as two. */
 static void firings_of_two_peers_ten_seconds_apart_count_as_copies(void **state)
 {
     (void)state;
@@ -237,6 +246,8 @@ static void firings_of_two_peers_ten_seconds_apart_count_as_copies(void **state)
     }
 }
 
+/* Two peers each offer one firing from this replica's downtime. That of the second peer is accepted
+ * only if it joins within five minutes of the replica's start. */
 static void peer_that_joins_after_five_minutes_supplies_no_firings(void **state)
 {
     (void)state;
@@ -249,7 +260,8 @@ static void peer_that_joins_after_five_minutes_supplies_no_firings(void **state)
     assert_int_equal(count_accepted_firings(peers), 1);
 }
 
-/* A request starts with four varints. */
+/* A request starts with four varints. With fewer, the response has no recipient (an empty name) and
+ * no content. */
 static void truncated_request_gets_no_page(void **state)
 {
     (void)state;

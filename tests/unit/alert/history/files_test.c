@@ -24,14 +24,14 @@ static bool count_event(void *count, const struct history_event *event)
 }
 
 /* Loads the files as a new process would, and returns the number of events. */
-static size_t restart(void)
+static size_t restart_and_count_events(void)
 {
     files = (struct history_files){ .fs = memfs_fs(disk),
                                     .dir = STR("data"),
                                     .retention_ms = RETENTION_HOURS * HOUR_MS,
                                     .bytes_max = BYTES_MAX,
                                     .volume_bytes = UINT64_MAX };
-    struct history *history = history_new(0);
+    struct history *history = history_new(/*bytes_max=*/0);
     history_files_load(&files, now, history);
 
     size_t count = 0;
@@ -74,8 +74,8 @@ static int set_up(void **state)
     (void)state;
     disk = memfs_new();
     now = 1767225600000;
-    put_file(STR("data/history"), 0);
-    restart();
+    put_file(STR("data/history"), /*events_count=*/0);
+    restart_and_count_events();
     return 0;
 }
 
@@ -86,6 +86,8 @@ static int tear_down(void **state)
     return 0;
 }
 
+/* About EVENTS_MAX events fit into BYTES_MAX. Old events are deleted in small files, so a full
+ * history always keeps over 90% of that number. */
 static void full_history_keeps_its_limit_and_survives_restarts(void **state)
 {
     (void)state;
@@ -93,10 +95,12 @@ static void full_history_keeps_its_limit_and_survives_restarts(void **state)
     for (int i = 0; i < 10; i++) {
         append_events(EVENTS_MAX / 9);
         assert_true(memfs_bytes(disk) <= BYTES_MAX);
-        assert_true(restart() > EVENTS_MAX * 9 / 10);
+        assert_true(restart_and_count_events() > EVENTS_MAX * 9 / 10);
     }
 }
 
+/* Nothing is written to a volume without room. On a volume with a quarter of the size limit,
+ * appending a full history succeeds, and over a fifth of its events remain. */
 static void small_volume_limits_the_files(void **state)
 {
     (void)state;
@@ -107,9 +111,11 @@ static void small_volume_limits_the_files(void **state)
     files.volume_bytes = BYTES_MAX / 4;
     memfs_set_faults(disk, &(struct memfs_faults){ .capacity_bytes = files.volume_bytes });
     assert_true(append_events(EVENTS_MAX));
-    assert_true(restart() > EVENTS_MAX / 5);
+    assert_true(restart_and_count_events() > EVENTS_MAX / 5);
 }
 
+/* One event per hour never reaches the size limit. The events of the retention period remain, and
+ * up to 10% more, because only whole files are deleted. They also expire if nothing is appended. */
 static void retention_applies_to_a_quiet_history(void **state)
 {
     (void)state;
@@ -117,39 +123,44 @@ static void retention_applies_to_a_quiet_history(void **state)
         now += HOUR_MS;
         append_events(1);
     }
-    assert_in_range(restart(), RETENTION_HOURS, RETENTION_HOURS * 11 / 10);
+    assert_in_range(restart_and_count_events(), RETENTION_HOURS, RETENTION_HOURS * 11 / 10);
 
     now += (RETENTION_HOURS + 1) * HOUR_MS;
     history_files_expire(&files, now);
     assert_int_equal(memfs_bytes(disk), 0);
 }
 
+/* Two existing files each hold half of the size limit. A small append must not delete one, which
+ * would lose half of the history. The limit applies again once enough new events have been
+ * written. */
 static void large_old_files_stay_until_they_are_replaced(void **state)
 {
     (void)state;
     put_file(STR("data/history.old"), EVENTS_MAX / 2);
     put_file(STR("data/history"), EVENTS_MAX / 2);
-    assert_int_equal(restart(), EVENTS_MAX);
+    assert_int_equal(restart_and_count_events(), EVENTS_MAX);
 
     append_events(100);
-    assert_true(restart() >= EVENTS_MAX);
+    assert_true(restart_and_count_events() >= EVENTS_MAX);
 
     append_events(EVENTS_MAX);
     assert_true(memfs_bytes(disk) <= BYTES_MAX);
 }
 
+/* All files are deleted, and later a write fails in its third event. Only the two single events
+ * that were appended after these faults are loaded. */
 static void appending_continues_after_deletion_or_a_torn_write(void **state)
 {
     (void)state;
     append_events(100);
-    history_files_shrink(files.fs, files.dir, 0);
+    history_files_shrink(files.fs, files.dir, /*bytes_max=*/0);
     append_events(1);
 
     memfs_set_faults(disk, &(struct memfs_faults){ .fail_write_at = 1, .fail_write_keep = 2500 });
     assert_false(append_events(3));
     append_events(1);
 
-    assert_int_equal(restart(), 2);
+    assert_int_equal(restart_and_count_events(), 2);
 }
 
 #define TEST(test) cmocka_unit_test_setup_teardown(test, set_up, tear_down)

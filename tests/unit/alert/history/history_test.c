@@ -147,6 +147,8 @@ static const char *event_times(void)
 
 /* ---- Views ---- */
 
+/* add_event_at() gives each event the same labels, receiver, count and duration. The test checks
+ * them on the oldest event. */
 static void view_returns_complete_events_newest_first(void **state)
 {
     (void)state;
@@ -171,6 +173,8 @@ static void view_returns_complete_events_newest_first(void **state)
     assert_int_equal(next_in_view().at, EVENTS - 1);
 }
 
+/* A view is a snapshot that is read newest first. A peer's event at 20 is inserted while it is
+ * being read, so the view continues from 30 to 10. */
 static void insertion_does_not_change_an_existing_view(void **state)
 {
     (void)state;
@@ -332,6 +336,8 @@ static void credit_limits_change_and_due_events(void **state)
     }
 }
 
+/* The group fits whole. The receiver is cut where the encoded event reaches 64 KiB, which leaves no
+ * room for the text. */
 static void strings_are_truncated_to_64_kib_in_total(void **state)
 {
     (void)state;
@@ -347,6 +353,8 @@ static void strings_are_truncated_to_64_kib_in_total(void **state)
     assert_str(event.text, "");
 }
 
+/* Each empty label takes two bytes, so the event at time 1 fills a block exactly. The event at time
+ * 2 is a byte longer, and is neither stored nor saved. */
 static void event_larger_than_a_block_is_dropped(void **state)
 {
     (void)state;
@@ -378,6 +386,8 @@ static void restore_stops_at_an_event_larger_than_a_block(void **state)
     assert_string_equal(event_times(), "1");
 }
 
+/* The event at time 1 has exactly 64 KiB without its length prefix. The one at time 2 is a byte
+ * longer. */
 static void peer_event_over_64_kib_is_ignored(void **state)
 {
     (void)state;
@@ -408,6 +418,7 @@ static bool annotations_count_as_changed(uint64_t hash)
     return history_note_annotations(history, labels_fingerprint(alert_labels), hash);
 }
 
+/* Only the changes of state are recorded: the alert fires at 0, resolves at 3 and fires at 4. */
 static void alert_that_keeps_firing_is_recorded_once(void **state)
 {
     (void)state;
@@ -472,6 +483,8 @@ static void only_four_annotation_changes_of_a_firing_are_reported(void **state)
     assert_false(annotations_count_as_changed(/*hash=*/5));
 }
 
+/* The hash of the annotations is not saved, so a restarted history cannot tell that they are the
+ * same. */
 static void first_annotations_after_a_restart_are_a_change(void **state)
 {
     (void)state;
@@ -571,7 +584,9 @@ static void event_has_the_documented_encoding(void **state)
     assert_bytes(buf_view(&encoded), expected);
 }
 
-/* Older versions wrote fewer fields. */
+/* Older versions wrote fewer fields. The test cuts an event at every length and adjusts its length
+ * prefix. history_restore() returns the number of valid bytes. The last event is complete, and has
+ * the fields of example_event(). */
 static void event_may_end_only_after_labels_node_or_list(void **state)
 {
     (void)state;
@@ -595,6 +610,8 @@ static void event_may_end_only_after_labels_node_or_list(void **state)
     assert_int_equal(history_part_of(&event, LISTED_ALERT), HISTORY_PART_RESOLVED);
 }
 
+/* The example notification lists LISTED_ALERT as resolved. Here max_alerts has removed all of its
+ * alerts, so that alert had no part in it. */
 static void resolved_alert_that_max_alerts_removed_was_not_sent(void **state)
 {
     (void)state;
@@ -700,6 +717,8 @@ static void free_accepts_null(void **state)
 
 /* ---- Events of peers ---- */
 
+/* Peer b sends events from the times 5 and 99, which are merged at 50. The second is dated back to
+ * 50. */
 static void peer_events_are_stored_with_times_no_later_than_now(void **state)
 {
     (void)state;
@@ -743,6 +762,8 @@ static void only_peer_notifications_and_silences_are_merged_once(void **state)
     assert_true(view_is_at_end());
 }
 
+/* The second event duplicates the first. The third has another group, so the callback runs
+ * twice. */
 static void merge_callback_gets_each_new_event_once(void **state)
 {
     (void)state;
@@ -772,6 +793,8 @@ static void event_from_a_fast_clock_is_recognized_after_a_restart(void **state)
     assert_string_equal(event_times(), "1000 from b");
 }
 
+/* Eight local events fill four blocks. Each event of the peers b and c is inserted by its time,
+ * after the events that already have that time. */
 static void sorting_spans_multiple_blocks(void **state)
 {
     (void)state;
@@ -786,7 +809,8 @@ static void sorting_spans_multiple_blocks(void **state)
     assert_string_equal(event_times(), "1, 2, 3, 3 from c, 3 from b, 4, 5, 6, 7, 7 from b, 8");
 }
 
-/* All but the four newest blocks are compressed. */
+/* All but the four newest blocks are compressed. A merge must still detect a duplicate in an old
+ * block and insert an event there. That gives 17 local events and two from peer b. */
 static void old_blocks_are_read_and_changed_after_compression(void **state)
 {
     (void)state;
@@ -818,8 +842,9 @@ static bool add_time(void *sum, const struct history_event *event)
     return true;
 }
 
-/* Checks both ways to read the view. Each event of interest has one bit as its time. */
-static void assert_selected(wall_ms expected)
+/* Checks the sum of the times of the selected events, with both ways to read the view. The times
+ * are distinct powers of two, so the sum identifies the events. */
+static void assert_selected_times_sum(wall_ms expected)
 {
     struct history_event event;
     wall_ms visited = 0, iterated = 0;
@@ -831,12 +856,16 @@ static void assert_selected(wall_ms expected)
     assert_int_equal(iterated, expected);
 }
 
+/* Selects the events of one alert by its name and by its fingerprint. The times are powers of two,
+ * so their sum shows which events were found. */
 static void selection_finds_its_events_in_compressed_blocks(void **state)
 {
     (void)state;
     const struct label name = { STR("alertname"), STR("Disk \"a\"") };
     const struct labels labels = { &name, 1 };
     struct buf list = { 0 };
+
+    /* The list has an unrelated alert with the fingerprint 7, and then the alert under test. */
     history_list_add(&list, 7, /*resolved=*/false);
     const size_t item_bytes = list.n;
     history_list_add(&list, labels_fingerprint(labels), /*resolved=*/false);
@@ -848,6 +877,8 @@ static void selection_finds_its_events_in_compressed_blocks(void **state)
         { .kind = HISTORY_SENT, .at = 4, .count = 2, .list = buf_view(&list) },
         { .kind = HISTORY_OUTCOME, .at = 16, .list = str_from(buf_view(&list), item_bytes) },
     };
+
+    /* Large unrelated events push each of these into an old block, which is compressed. */
     for (size_t i = 0; i < ARRAY_LEN(events); i++) {
         history_add(history, &events[i]);
         for (int k = 0; k < 12; k++)
@@ -861,18 +892,23 @@ static void selection_finds_its_events_in_compressed_blocks(void **state)
 
     view = history_view(history);
     history_view_select_name(view, STR("Absent"));
-    assert_selected(0);
+    assert_selected_times_sum(0);
+
+    /* The name occurs in the labels (1, 32) and in a group key (2). */
     history_view_select_name(view, name.value);
-    assert_selected(1 + 2 + 32);
+    assert_selected_times_sum(1 + 2 + 32);
 
     restart();
     history_view_free(view);
     view = history_view(history);
+
+    /* The fingerprint matches the labels (1, 32) and the lists of alerts (4, 16). */
     history_view_select_alert(view, labels_fingerprint(labels));
-    assert_selected(1 + 4 + 16 + 32);
+    assert_selected_times_sum(1 + 4 + 16 + 32);
 }
 
-/* The local clock is set back between the last two events. */
+/* The local clock is set back between the last two events. They must stay in the order 100, 99 when
+ * events of peers are inserted before them, by a merge or from the file. */
 static void insertion_keeps_the_order_of_local_events(void **state)
 {
     (void)state;

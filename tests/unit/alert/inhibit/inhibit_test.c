@@ -114,7 +114,7 @@ static bool is_inhibited(struct alert_slot *alert, struct wire_time now)
 static void collect_resolved_alerts(struct wire_time now)
 {
     uint32_t cursor = 0;
-    alert_store_gc(alerts, ALERT_GC_REGULAR, now, &cursor, SIZE_MAX);
+    alert_store_gc(alerts, ALERT_GC_REGULAR, now, &cursor, /*slots_max=*/SIZE_MAX);
 }
 
 /* The cache entry of a source is a pointer. That of any other alert is NULL or odd. */
@@ -136,7 +136,7 @@ static size_t count_indexed_sources(void)
 static void source_mutes_target_until_it_ends(void **state)
 {
     (void)state;
-    load_rules(&any_cluster_rule, 1);
+    load_rules(&any_cluster_rule, /*count=*/1);
     struct alert_slot *target = POST(.matches = TARGET_SIDE);
 
     assert_false(is_inhibited(target, at_s(0)));
@@ -153,10 +153,12 @@ static void source_mutes_target_until_it_ends(void **state)
     assert_true(is_inhibited(target, at_s(200)));
 }
 
+/* inhibitor_steps() counts the work of matching. The second query reuses the source that the first
+ * has found, and adds no work. */
 static void target_of_the_same_source_needs_no_second_search(void **state)
 {
     (void)state;
-    load_rules(&any_cluster_rule, 1);
+    load_rules(&any_cluster_rule, /*count=*/1);
     struct alert_slot *target = POST(.matches = TARGET_SIDE);
 
     POST(.matches = SOURCE_SIDE, .ends_s = 100);
@@ -168,10 +170,12 @@ static void target_of_the_same_source_needs_no_second_search(void **state)
     assert_int_equal(inhibitor_steps(inhibitor), steps);
 }
 
+/* The first query caches the slot of the source. That source is collected and an unrelated alert
+ * reuses its slot, which the cache must not mistake for the source. */
 static void alert_in_the_slot_of_a_former_source_does_not_inhibit(void **state)
 {
     (void)state;
-    load_rules(&any_cluster_rule, 1);
+    load_rules(&any_cluster_rule, /*count=*/1);
     struct alert_slot *target = POST(.matches = TARGET_SIDE);
     const uint32_t index = POST(.matches = SOURCE_SIDE, .ends_s = 100)->index;
 
@@ -187,7 +191,7 @@ static void alert_in_the_slot_of_a_former_source_does_not_inhibit(void **state)
 static void equal_labels_count_missing_as_empty(void **state)
 {
     (void)state;
-    load_rules(&same_cluster_rule, 1);
+    load_rules(&same_cluster_rule, /*count=*/1);
     POST(.matches = SOURCE_SIDE, .cluster = "a");
     struct alert_slot *same = POST(.matches = TARGET_SIDE, .cluster = "a");
     struct alert_slot *without_cluster = POST(.matches = TARGET_SIDE);
@@ -203,7 +207,7 @@ static void equal_labels_count_missing_as_empty(void **state)
 static void two_sided_alerts_do_not_mute_each_other_nor_themselves(void **state)
 {
     (void)state;
-    load_rules(&any_cluster_rule, 1);
+    load_rules(&any_cluster_rule, /*count=*/1);
     struct alert_slot *a = POST(.name = "a", .matches = BOTH_SIDES);
     struct alert_slot *b = POST(.name = "b", .matches = BOTH_SIDES);
 
@@ -214,12 +218,14 @@ static void two_sided_alerts_do_not_mute_each_other_nor_themselves(void **state)
     assert_true(is_inhibited(plain, at_s(1)));
 }
 
+/* A two-sided alert matches both the source and the target matchers, and cannot inhibit another
+ * such alert. The plain source must be found, whether it ends before or after the two-sided one. */
 static void two_sided_source_does_not_hide_other_sources(void **state)
 {
     (void)state;
     for (int64_t one_sided_end_s = 300; one_sided_end_s <= 900; one_sided_end_s += 600) {
         reset_fixture();
-        load_rules(&any_cluster_rule, 1);
+        load_rules(&any_cluster_rule, /*count=*/1);
         POST(.matches = SOURCE_SIDE, .ends_s = one_sided_end_s);
         POST(.name = "both", .matches = BOTH_SIDES, .ends_s = 600);
 
@@ -227,11 +233,13 @@ static void two_sided_source_does_not_hide_other_sources(void **state)
     }
 }
 
+/* Three sources share the target's cluster. By 150 s, "short" has expired and "long" is resolved,
+ * so "other" must take over. It inhibits until 500 s, and again once it is re-sent. */
 static void every_source_with_the_same_equal_labels_inhibits(void **state)
 {
     (void)state;
     fingerprint inhibited_by;
-    load_rules(&same_cluster_rule, 1);
+    load_rules(&same_cluster_rule, /*count=*/1);
     const struct alert_slot *other =
         POST(.name = "other", .matches = SOURCE_SIDE, .cluster = "a", .ends_s = 500);
     POST(.name = "short", .matches = SOURCE_SIDE, .cluster = "a", .ends_s = 100);
@@ -257,14 +265,14 @@ static void every_source_with_the_same_equal_labels_inhibits(void **state)
 static void resolved_source_is_collected_although_a_reload_indexed_it_again(void **state)
 {
     (void)state;
-    load_rules(&any_cluster_rule, 1);
+    load_rules(&any_cluster_rule, /*count=*/1);
     struct alert_slot *source = POST(.matches = SOURCE_SIDE, .ends_s = 100);
     struct alert_slot *target = POST(.matches = TARGET_SIDE);
     const fingerprint fp = source->fp;
     collect_resolved_alerts(at_s(99));
     assert_true(is_inhibited(target, at_s(99)));
 
-    load_rules(&any_cluster_rule, 1);
+    load_rules(&any_cluster_rule, /*count=*/1);
     inhibitor_put(inhibitor, source);
     collect_resolved_alerts(at_s(100));
 
@@ -272,10 +280,12 @@ static void resolved_source_is_collected_although_a_reload_indexed_it_again(void
     assert_false(is_inhibited(target, at_s(100)));
 }
 
+/* The source expires during a downtime from 50 s to 200 s, so it is stale: it may only have missed
+ * its re-sends. It inhibits the restored target, but not one that is posted after the restart. */
 static void stale_source_mutes_a_target_until_that_is_reported(void **state)
 {
     (void)state;
-    load_rules(&any_cluster_rule, 1);
+    load_rules(&any_cluster_rule, /*count=*/1);
     POST(.matches = SOURCE_SIDE, .ends_s = 100);
     struct alert_slot *target = POST(.matches = TARGET_SIDE);
 
@@ -291,7 +301,7 @@ static void stale_source_mutes_a_target_until_that_is_reported(void **state)
 static void new_rules_ignore_cache_of_old_rules(void **state)
 {
     (void)state;
-    load_rules(&any_cluster_rule, 1);
+    load_rules(&any_cluster_rule, /*count=*/1);
     struct alert_slot *source = POST(.matches = SOURCE_SIDE);
     struct alert_slot *target = POST(.matches = TARGET_SIDE);
     struct alert_slot *other = POST(.name = "other", .matches = NO_SIDE);
@@ -303,7 +313,7 @@ static void new_rules_ignore_cache_of_old_rules(void **state)
     struct matcher is_other = { .op = MATCH_EQ, .name = STR("alertname"), .value = STR("other") };
     const struct inhibit_rule new_rule = { .source = { &is_target, 1 },
                                            .target = { &is_other, 1 } };
-    load_rules(&new_rule, 1);
+    load_rules(&new_rule, /*count=*/1);
     inhibitor_put(inhibitor, source);
     inhibitor_put(inhibitor, target);
     inhibitor_put(inhibitor, other);
@@ -312,8 +322,9 @@ static void new_rules_ignore_cache_of_old_rules(void **state)
     assert_true(is_inhibited(other, at_s(1)));
 }
 
-/* Of the sources that end last, the one that was posted last is reported as the inhibiting
- * alert. */
+/* Of the sources that end last, the one that was posted last is reported as the inhibiting alert.
+ * inhibitor_rule() returns the first rule that inhibits an alert, or NULL. reversed_rule swaps the
+ * source and target matchers, and inhibits nothing here. */
 static void ties_use_last_source_and_first_matching_rule(void **state)
 {
     (void)state;
@@ -347,7 +358,7 @@ static void ties_use_last_source_and_first_matching_rule(void **state)
 static void old_inhibitor_retires_in_slices_beside_new_one(void **state)
 {
     (void)state;
-    load_rules(&any_cluster_rule, 1);
+    load_rules(&any_cluster_rule, /*count=*/1);
     struct alert_slot *target = POST(.matches = TARGET_SIDE);
     struct alert_slot *taken = POST(.name = "taken", .matches = SOURCE_SIDE);
     struct alert_slot *left = POST(.name = "left", .matches = SOURCE_SIDE);
@@ -370,11 +381,13 @@ static void old_inhibitor_retires_in_slices_beside_new_one(void **state)
     assert_true(is_inhibited(target, at_s(10)));
 }
 
+/* After each reload, 500 targets and unrelated alerts are added and queried without an allocation.
+ * The only source is in another cluster, so none is inhibited. */
 static void alerts_that_are_no_source_allocate_no_memory(void **state)
 {
     (void)state;
     struct alert_slot *slots[500];
-    load_rules(&same_cluster_rule, 1);
+    load_rules(&same_cluster_rule, /*count=*/1);
 
     for (size_t i = 0; i < ARRAY_LEN(slots); i++) {
         char name[16];
@@ -383,7 +396,7 @@ static void alerts_that_are_no_source_allocate_no_memory(void **state)
     }
 
     for (int reloads = 0; reloads < 3; reloads++) {
-        load_rules(&same_cluster_rule, 1);
+        load_rules(&same_cluster_rule, /*count=*/1);
 
         POST(.matches = SOURCE_SIDE, .cluster = "elsewhere");
 
@@ -401,6 +414,8 @@ static void alerts_that_are_no_source_allocate_no_memory(void **state)
     }
 }
 
+/* The alert is a source of the last two rules, and is posted twice. After its collection, neither
+ * rule may still have it, even for a query at 50 s, when it was firing. */
 static void source_of_several_rules_is_released_by_all(void **state)
 {
     (void)state;
@@ -422,7 +437,7 @@ static void source_of_several_rules_is_released_by_all(void **state)
 static void unstored_alert_is_inhibited_by_a_source_in_its_cluster(void **state)
 {
     (void)state;
-    load_rules(&same_cluster_rule, 1);
+    load_rules(&same_cluster_rule, /*count=*/1);
     const struct alert_slot *source = POST(.matches = SOURCE_SIDE, .cluster = "a", .ends_s = 100);
     const struct labels same = LABELS(.matches = TARGET_SIDE, .cluster = "a");
     const struct labels other = LABELS(.matches = TARGET_SIDE, .cluster = "b");
@@ -437,7 +452,7 @@ static void unstored_alert_is_inhibited_by_a_source_in_its_cluster(void **state)
 static void role_of_an_unstored_alert_is_predicted(void **state)
 {
     (void)state;
-    load_rules(&any_cluster_rule, 1);
+    load_rules(&any_cluster_rule, /*count=*/1);
     const struct labels target = LABELS(.matches = TARGET_SIDE);
 
     POST(.matches = SOURCE_SIDE, .ends_s = 100);
@@ -450,11 +465,12 @@ static void role_of_an_unstored_alert_is_predicted(void **state)
                      INHIBIT_UNAFFECTED);
 }
 
-/* A two-sided source also matches the rule's target matchers. */
+/* A two-sided source also matches the rule's target matchers. The query names the source that ends
+ * last, and prefers the one-sided source in a tie. */
 static void two_sided_source_is_named_only_if_it_lasts_longer(void **state)
 {
     (void)state;
-    load_rules(&any_cluster_rule, 1);
+    load_rules(&any_cluster_rule, /*count=*/1);
     struct alert_slot *target = POST(.matches = TARGET_SIDE);
     const struct alert_slot *one_sided = POST(.matches = SOURCE_SIDE, .ends_s = 100);
     fingerprint inhibited_by;
@@ -468,6 +484,8 @@ static void two_sided_source_is_named_only_if_it_lasts_longer(void **state)
     assert_int_equal(inhibited_by, two_sided->fp);
 }
 
+/* The first rule has `equal: [cluster]` and the second `equal: [alertname]`. The alerts share only
+ * their name, so the second rule applies. */
 static void consecutive_rules_compare_their_own_equal_labels(void **state)
 {
     (void)state;
@@ -481,21 +499,23 @@ static void consecutive_rules_compare_their_own_equal_labels(void **state)
     assert_ptr_equal(inhibitor_rule(inhibitor, at_s(1), target), &rules[1]);
 }
 
+/* Under the first two rules, alert "a" is only a source, so a query does no matching
+ * (inhibitor_steps() is unchanged). The third rule swaps the sides, so that "b" inhibits "a". */
 static void source_is_looked_up_only_if_it_is_a_target(void **state)
 {
     (void)state;
     const struct inhibit_rule rules[] = { any_cluster_rule, same_cluster_rule, reversed_rule };
-    load_rules(rules, 2);
+    load_rules(rules, /*count=*/2);
     struct alert_slot *source = POST(.name = "a", .matches = SOURCE_SIDE);
     const uint64_t steps = inhibitor_steps(inhibitor);
     assert_false(is_inhibited(source, at_s(1)));
     assert_int_equal(inhibitor_steps(inhibitor), steps);
 
-    load_rules(rules, 3);
+    load_rules(rules, /*count=*/3);
     inhibitor_put(inhibitor, source);
     POST(.name = "b", .matches = TARGET_SIDE);
     assert_true(is_inhibited(source, at_s(1)));
-    load_rules(NULL, 0);
+    load_rules(NULL, /*count=*/0);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

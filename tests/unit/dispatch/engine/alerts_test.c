@@ -29,6 +29,7 @@ static void publish(struct alert_publication publication, const struct alert_spe
     run_for_ms(EVALUATION_INTERVAL_MS);
 }
 
+/* Submits the result of one rule group evaluation, and runs for one evaluation interval. */
 static void evaluate(struct evaluation evaluation)
 {
     struct alert_spec *specs = alert_specs(evaluation.alerts, LIFETIME_MS);
@@ -46,6 +47,8 @@ static void evaluate(struct evaluation evaluation)
     publish(publication, specs, evaluation.alerts);
 }
 
+/* Tells the engine that this is the only configured rule group, and runs for one evaluation
+ * interval. */
 static void load_only_rule_group(uint64_t group)
 {
     const struct alert_publication publication = { .configured = &group,
@@ -62,6 +65,9 @@ static void receive_rule_alert_from_peer(const char *instance, uint64_t group)
     receive_alert_from_peer(spec);
 }
 
+/* A rule group fires the alerts "0" and "1", which a restart restores from disk. Later evaluations
+ * find only "0". Alert "1" becomes stale (neither firing nor resolved) only after a complete
+ * evaluation of its own group on fresh samples. */
 static void copy_stops_firing_only_after_complete_fresh_evaluation(void **state)
 {
     (void)state;
@@ -82,7 +88,9 @@ static void copy_stops_firing_only_after_complete_fresh_evaluation(void **state)
     assert_int_equal(alert_state("1"), ALERT_STALE);
 }
 
-/* After a restart, the rule's `for` period begins again and the copy expires. */
+/* After a restart, the rule's `for` period begins again, so nothing renews the restored alert "0".
+ * It fires until it expires, is stale (left out of notifications) for one more lifetime, and is
+ * then resolved. */
 static void alert_of_pending_rule_is_stale_for_a_lifetime(void **state)
 {
     (void)state;
@@ -130,6 +138,8 @@ static void alert_absent_after_restart_is_stale_for_a_lifetime(void **state)
     }
 }
 
+/* A peer's rule fires an alert that the local evaluation of the same group does not find. That must
+ * not end the peer's alert. */
 static void rule_alert_of_peer_is_resolved_only_once_it_has_expired(void **state)
 {
     (void)state;
@@ -178,7 +188,9 @@ static enum alert_state state_of_restored_peer_alert(uint16_t peer_shard, uint16
     return alert_state("0");
 }
 
-/* Another shard scrapes other targets, so a local evaluation proves nothing about its alerts. */
+/* A peer's rule alert is restored from disk, and the local rules do not produce it. It becomes
+ * stale if both replicas are in the same shard, whether or not its rule group is configured here.
+ * Another shard scrapes other targets, so a local evaluation proves nothing about its alerts. */
 static void restored_peer_alert_stops_firing_only_within_its_shard(void **state)
 {
     (void)state;
@@ -197,6 +209,8 @@ static void restored_peer_alert_stops_firing_only_within_its_shard(void **state)
     }
 }
 
+/* A rule fires alert "0" and then ends it for lack of data. The engine's first effect must report
+ * that change, with the time since which the data is missing. */
 static void end_caused_by_failed_scrape_is_reported_with_its_time(void **state)
 {
     (void)state;
@@ -230,6 +244,8 @@ static const struct alert_spec *restart_with_tombstone(void)
     return firing;
 }
 
+/* A tombstone records the resolution of an alert that was garbage collected. Even after a restart,
+ * it must keep a peer's older, firing version from bringing the alert back. */
 static void restored_tombstone_rejects_outdated_alert_from_peer(void **state)
 {
     (void)state;
@@ -240,6 +256,8 @@ static void restored_tombstone_rejects_outdated_alert_from_peer(void **state)
     assert_int_equal(alerts_count(), 0);
 }
 
+/* A tombstone records the resolution of an alert that was garbage collected, here alert A. Sending
+ * it to a peer on which A still fires must resolve A there. */
 static void restored_tombstone_resolves_the_alert_on_a_peer(void **state)
 {
     (void)state;
@@ -319,6 +337,8 @@ static uint64_t hash_of_all_alerts(void)
     return alert_digest_hash(alert_engine_digest(fixture->engine), /*bucket=*/0, /*count=*/1);
 }
 
+/* Replicas compare a hash of their alerts to find differences. It is 0 without alerts, and returns
+ * to its earlier value once B has expired and been collected. */
 static void digest_follows_posts_and_garbage_collection(void **state)
 {
     (void)state;

@@ -29,6 +29,8 @@ static size_t post_flood(int64_t lifetime_ms)
     return call->request.over_budget;
 }
 
+/* One request has more alerts than fit into the memory budget. Only its last alert has the
+ * alertname Other. That one must be stored, although earlier alerts of the flood were rejected. */
 static void mixed_request_stores_other_alerts_and_names_the_flood(void **state)
 {
     (void)state;
@@ -54,6 +56,8 @@ static void mixed_request_stores_other_alerts_and_names_the_flood(void **state)
     create_silence();
 }
 
+/* Each alert has a group of its own, and the first flood fills the memory budget. A reload frees
+ * the groups for a moment, which must not admit further alerts. */
 static void groups_count_against_the_budget_also_during_a_reload(void **state)
 {
     (void)state;
@@ -99,6 +103,9 @@ static void restore_with_smaller_budget_keeps_silences(void **state)
     assert_int_equal(silences_count(), 1);
 }
 
+/* The journal has a flood of expired alerts, followed by one that fires. The engine restarts with a
+ * memory budget that is too small for the flood, and must discard the flood to restore that
+ * alert. */
 static void replay_frees_ended_flood_for_later_alerts(void **state)
 {
     (void)state;
@@ -134,6 +141,8 @@ static void restore_skips_alerts_that_expired_an_hour_before_the_exit(void **sta
     assert_int_equal(alerts_count(), 0);
 }
 
+/* The flood fills the memory budget and causes a warning at 0 ms. The rejection at 2000 ms is
+ * therefore logged at 5000 ms, and not again. */
 static void rejections_are_logged_once_and_at_most_every_5_seconds(void **state)
 {
     (void)state;
@@ -149,7 +158,8 @@ static void rejections_are_logged_once_and_at_most_every_5_seconds(void **state)
                    "at 5000 ms: log WARN: Memory is short, rejecting new alerts rejected=1\n");
 }
 
-/* Anti-entropy does not fetch a remembered alert, which would only be rejected again. */
+/* A flood fills the memory budget, so a peer's alert is rejected. The engine remembers that, to
+ * avoid fetching the alert again, until the expired flood has been collected. */
 static void peer_alert_over_budget_is_remembered_until_there_is_room(void **state)
 {
     (void)state;

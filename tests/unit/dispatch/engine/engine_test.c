@@ -106,6 +106,8 @@ static void peer_alert_that_arrives_expired_ends_at_its_end_time(void **state)
                    "at 20 ms: journal write: alerts\n");
 }
 
+/* The alerts "0" and "1" count towards the same limit of one. Only the first fires, but the request
+ * succeeds. */
 static void alert_beyond_the_limit_is_not_written(void **state)
 {
     (void)state;
@@ -233,6 +235,8 @@ static void report_low_memory(void)
     run_for_ms(1);
 }
 
+/* Without a configuration, the resolution cannot have been notified yet. The early garbage
+ * collection must keep the alert, however old, until a route has flushed it. */
 static void low_memory_keeps_resolved_alert_until_it_has_been_routed(void **state)
 {
     (void)state;
@@ -277,6 +281,8 @@ static void low_memory_frees_alerts_whose_end_is_notified_and_old(void **state)
     assert_non_null(find_alert("keeps firing"));
 }
 
+/* The early garbage collection of a memory shortage spares recently resolved alerts. That exception
+ * must not carry over to the regular collection at 5000 ms. */
 static void regular_gc_after_low_memory_frees_recent_resolutions_too(void **state)
 {
     (void)state;
@@ -375,6 +381,8 @@ static void shutdown_accepts_pending_alerts_and_rejects_silences(void **state)
     assert_int_equal(blocked->err.code, ERR_UNAVAILABLE);
 }
 
+/* Neither an empty post nor one whose alert is rejected adds a journal record, so neither waits for
+ * the disk. */
 static void alerts_without_records_complete_immediately(void **state)
 {
     (void)state;
@@ -404,6 +412,9 @@ static void standalone_node_queues_no_broadcasts(void **state)
     assert_int_equal(alert_engine_output(fixture->engine)->arena.used_bytes, 0);
 }
 
+/* A successful notification produces a notification log entry and a new group timer. Each must be
+ * journaled once, even if the dispatcher runs again before the event loop has consumed and reset
+ * the engine's output. */
 static void pending_effects_are_journaled_once_and_freed_on_reset(void **state)
 {
     (void)state;

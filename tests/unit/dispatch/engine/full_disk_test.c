@@ -36,6 +36,8 @@ static void power_failure_on_full_disk(void)
     start_engine();
 }
 
+/* On a full disk, new silences and expiries go to a preallocated reserve file. Each power failure
+ * restarts the engine with the disk still full. */
 static void silences_survive_restarts_on_a_full_disk(void **state)
 {
     (void)state;
@@ -57,6 +59,9 @@ static void silences_survive_restarts_on_a_full_disk(void **state)
     assert_int_equal(silence_state(first), SILENCE_EXPIRED);
 }
 
+/* On a full disk, silences go to a preallocated reserve file until that is full too. A snapshot on
+ * the repaired disk empties the reserve, so it accepts as many again. Both sets must survive a
+ * power failure. */
 static void exhausted_reserve_rejects_until_a_snapshot_empties_it(void **state)
 {
     (void)state;

@@ -14,6 +14,8 @@ enum {
 /* The configuration of the only heartbeat, which is named "backup". */
 static struct heartbeat_config heartbeat;
 
+/* Starts an engine that expects the heartbeat "backup", and fires HeartbeatMissed if it is
+ * overdue. */
 static void start_engine_with_heartbeat(int64_t timeout_ms)
 {
     heartbeat =
@@ -113,6 +115,8 @@ static void ping_is_shared_and_restarts_the_timeout(void **state)
     expect_missed_at_ms(5000 + MISSED_AFTER_MS);
 }
 
+/* The only configured heartbeat is named "backup" and has no matchers. A received_at of 0 means
+ * that it has never arrived. */
 static void other_pings_and_alerts_are_no_heartbeat(void **state)
 {
     (void)state;
@@ -139,6 +143,8 @@ static void frequent_pings_are_recorded_once_per_granularity(void **state)
     assert_int_equal(heartbeat_status().received_at, unix_ms_at(GRANULARITY_MS));
 }
 
+/* A heartbeat with matchers is received through alerts. An alert with other labels, a resolved one
+ * and a pending one do not count, and leave received_at at 0 (never). */
 static void alert_is_a_heartbeat_only_if_it_matches_and_fires(void **state)
 {
     (void)state;
@@ -182,6 +188,8 @@ static void ping_through_a_peer_resolves_the_alert_at_the_next_poll(void **state
     assert_int_equal(alert_state("HeartbeatMissed"), ALERT_RESOLVED);
 }
 
+/* No ping arrives, so HeartbeatMissed fires at MISSED_AFTER_MS. The first poll more than 30 s later
+ * extends its end and keeps its start. */
 static void alert_lasts_two_minutes_and_is_renewed_after_30_seconds(void **state)
 {
     (void)state;
@@ -208,6 +216,9 @@ static void restart_does_not_postpone_the_alert(void **state)
     expect_missed_at_ms(MISSED_AFTER_MS);
 }
 
+/* Heartbeats are stored in the notification log, whose retention is only 1 s here. Garbage
+ * collection must neither reset the deadline nor resolve HeartbeatMissed, whether the heartbeat
+ * arrived once or never. */
 static void missed_heartbeat_is_remembered_beyond_the_retention(void **state)
 {
     (void)state;
@@ -237,6 +248,8 @@ static void peer_clock_that_is_ahead_does_not_postpone_the_alert(void **state)
     expect_missed_at_ms(2000 + MISSED_AFTER_MS);
 }
 
+/* A peer whose clock is a minute ahead has recorded a ping. A local ping at 5200 ms has an earlier
+ * timestamp, but must still restart the timeout. */
 static void ping_counts_although_the_stored_one_is_in_the_future(void **state)
 {
     (void)state;
@@ -256,6 +269,8 @@ static void receive_missed_alert_from_peer(int64_t starts_ms)
     receive_alert_from_peer(spec);
 }
 
+/* A peer has not learned of the ping at 5000 ms, and fires HeartbeatMissed. This replica resolves
+ * the alert, and broadcasts the notification log entry that records the ping again. */
 static void peer_that_missed_a_ping_is_sent_it_with_the_resolution(void **state)
 {
     (void)state;

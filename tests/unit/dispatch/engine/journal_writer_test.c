@@ -21,6 +21,8 @@ static double stalled_seconds(void)
     return gauge_get(&alert_engine_stats(fixture->engine)->stalled_seconds);
 }
 
+/* The post succeeds as soon as its record is written, and a sync follows each write after 1 s. The
+ * engine wakes only five times: for three syncs and two timestamps. */
 static void alert_is_acknowledged_on_write_and_synced_later(void **state)
 {
     (void)state;
@@ -62,6 +64,8 @@ static void engine_without_alerts_wakes_only_to_sync_a_write(void **state)
                    "at 900999 ms: journal sync\n");
 }
 
+/* An alert's record is normally synced after 1 s. The silence at 500 ms is synced at once, which
+ * covers that record too. */
 static void silence_request_syncs_earlier_writes(void **state)
 {
     (void)state;
@@ -109,7 +113,9 @@ static void start_engine_after_batch_of(int requests)
     clear_effects();
 }
 
-/* After a batch of at least four requests, the next one waits up to 2 ms for as many. */
+/* Silence requests share a sync. After a batch of at least four requests, the next batch waits up
+ * to 2 ms for as many. After a smaller one, the first request is written at once. The disk is
+ * stalled, so only the first write appears. */
 static void group_commit_waits_for_previous_batch_size(void **state)
 {
     (void)state;
@@ -193,6 +199,9 @@ static void retry_after_large_failed_write_has_64_kib_of_padding(void **state)
     assert_int_equal(fixture->jobs[0]->batch.bytes.n, FRAME_HEADER_BYTES + 64 * 1024);
 }
 
+/* The write of the first silence fails while a second silence and an alert wait behind it. The
+ * alert succeeds at once, because it is in memory. The second silence succeeds with the next write,
+ * and a snapshot follows the recovery. */
 static void silence_after_failed_batch_gets_its_own_write(void **state)
 {
     (void)state;
@@ -217,7 +226,9 @@ static void silence_after_failed_batch_gets_its_own_write(void **state)
     assert_true(second->request.ok);
 }
 
-/* The first retry fails because the segment is no longer trusted. The second uses a new one. */
+/* After a failed sync, the engine tests the disk every second by writing padding, and writes a
+ * snapshot once that succeeds. The first retry fails because the segment is no longer trusted. The
+ * second uses a new one. */
 static void failed_sync_is_recovered_by_snapshot(void **state)
 {
     (void)state;
@@ -277,6 +288,8 @@ static void start_engine_and_time_out_requests(void)
     clear_effects();
 }
 
+/* The disk has hung for 4500 ms, and earlier requests have timed out. A new silence fails at once,
+ * because it must be durable. A new alert succeeds at once from memory. */
 static void requests_after_a_timeout_do_not_wait_for_the_disk(void **state)
 {
     (void)state;
@@ -290,6 +303,9 @@ static void requests_after_a_timeout_do_not_wait_for_the_disk(void **state)
                    "at 4500 ms: request succeeds\n");
 }
 
+/* During a stall of 4500 ms, two silences have failed and alert A was accepted in memory. After the
+ * disk recovers, a restart must find the alerts A and B, and only the silence that was created
+ * later. */
 static void recovery_from_a_stall_saves_alerts_but_no_failed_silence(void **state)
 {
     (void)state;
@@ -347,6 +363,8 @@ static void written_request_succeeds_despite_late_completion(void **state)
     assert_true(call->request.ok);
 }
 
+/* When the older of two hanging disk jobs completes, the disk stays unresponsive only if the other
+ * has waited for at least 1000 ms. */
 static void disk_is_stalled_while_any_job_is_a_second_old(void **state)
 {
     (void)state;
@@ -409,6 +427,9 @@ static void overflow_failure_buffer(size_t missing_bytes)
     clear_effects();
 }
 
+/* Six notification log entries of 49 bytes arrive, and the write of the first stalls for 1 s. The
+ * buffer for such stalls has just enough room for two more (98 bytes). The snapshot after the
+ * recovery saves the other three. */
 static void failure_buffer_accepts_a_record_that_just_fits(void **state)
 {
     (void)state;
@@ -424,6 +445,9 @@ static void failure_buffer_accepts_a_record_that_just_fits(void **state)
     assert_int_equal(nflog_entries_count(), 6);
 }
 
+/* Six notification log entries of 49 bytes arrive, and the write of the first stalls for 1 s. The
+ * buffer for such stalls is one byte too small for the third. The last four are dropped from the
+ * journal, but the snapshot after the recovery saves them. */
 static void records_beyond_the_failure_buffer_are_saved_by_a_snapshot(void **state)
 {
     (void)state;
@@ -441,6 +465,9 @@ static void records_beyond_the_failure_buffer_are_saved_by_a_snapshot(void **sta
     assert_true(dropped_seen("journal_record") > dropped_before);
 }
 
+/* While the disk is stalled, records wait in a buffer of 300 bytes. A post whose record does not
+ * fit has no write to wait for, and is answered at once. The silence and the first post are
+ * answered when the disk resumes. */
 static void post_waits_for_stalled_disk_only_if_its_record_is_buffered(void **state)
 {
     (void)state;
@@ -484,6 +511,8 @@ static void idle_disk_is_probed_with_one_byte_after_ten_seconds(void **state)
                    "at 20000 ms: journal write and sync: test padding\n");
 }
 
+/* A probe is a test write on a disk that has been idle for 10 s. After it has failed, a timer
+ * retries every second, so a second probe does nothing. */
 static void probe_finds_a_full_disk_and_leaves_retries_to_the_timer(void **state)
 {
     (void)state;
@@ -502,6 +531,8 @@ static void probe_finds_a_full_disk_and_leaves_retries_to_the_timer(void **state
     EXPECT_NO_EFFECTS();
 }
 
+/* Only 20 bytes of the silence's record fit on the disk. The request fails, and the silence must
+ * not appear, even after the disk has recovered and the engine has restarted. */
 static void partly_written_silence_is_never_applied(void **state)
 {
     (void)state;
@@ -567,6 +598,8 @@ static void expect_one_failure_and_then_a_snapshot(void)
     assert_int_equal(silences_count(), 1);
 }
 
+/* Another program deletes the data directory. The next silence request fails, and a snapshot then
+ * saves the first silence again from memory. */
 static void removed_directory_is_written_again(void **state)
 {
     (void)state;
@@ -578,6 +611,8 @@ static void removed_directory_is_written_again(void **state)
     expect_one_failure_and_then_a_snapshot();
 }
 
+/* Another program overwrites the segment that has the silence. The next silence request fails, and
+ * a snapshot then saves the first silence again from memory. */
 static void truncated_segment_is_replaced_by_a_snapshot(void **state)
 {
     (void)state;
@@ -606,6 +641,8 @@ static void limit_journal_buffer_bytes(size_t bytes)
                              &options, ignore_record, NULL, &stats, &err));
 }
 
+/* The first of three 49-byte entries fills the journal's buffer. The other two and the alert stay
+ * in memory until a snapshot saves them. The silence must be durable first, so it is rejected. */
 static void full_journal_rejects_silences_and_triggers_snapshot(void **state)
 {
     (void)state;
@@ -636,6 +673,8 @@ static void full_journal_rejects_silences_and_triggers_snapshot(void **state)
     assert_int_equal(silences_count(), 0);
 }
 
+/* A write fails on a full disk, and its retry hangs from 1000 ms to 4000 ms. The engine reports the
+ * stall while it lasts, and then the full disk again. */
 static void disk_error_lasts_until_failure_and_stall_end(void **state)
 {
     (void)state;
@@ -656,6 +695,8 @@ static void disk_error_lasts_until_failure_and_stall_end(void **state)
     expect_disk_error("writing to disk failed: journal: write: no space left on device");
 }
 
+/* The periodic sync hangs from 1000 ms to 3500 ms. The post of B needs only a write and succeeds.
+ * No second sync starts until the first has completed. */
 static void stalled_sync_is_not_repeated_and_blocks_no_request(void **state)
 {
     (void)state;
@@ -679,6 +720,8 @@ static void stalled_sync_is_not_repeated_and_blocks_no_request(void **state)
                    "at 4000 ms: journal sync\n");
 }
 
+/* Both requests reach the 4 s timeout on a stalled disk: the alert is accepted in memory, and the
+ * silence fails. The write after the recovery must have the alert but not the silence. */
 static void timed_out_records_are_not_written_after_recovery(void **state)
 {
     (void)state;

@@ -99,6 +99,8 @@ static void state_over_64_kib_is_queued(void **state)
     receive_from_peer(SILENCES_KEY, silence_of_size(64 * 1024 + 1));
 }
 
+/* Of the small message, 500 entries are merged on receipt and one is queued. The large message is
+ * queued whole. Each step then merges up to 500 entries of one message. */
 static void queued_states_are_merged_in_order_500_records_per_step(void **state)
 {
     (void)state;

@@ -93,6 +93,8 @@ static void stale_alerts_stay_stale_after_second_restart(void **state)
     }
 }
 
+/* A re-send that only extends endsAt, here from 4 to 5 minutes, is journaled later by a timer. A
+ * nonzero save_at means that this write is still pending. */
 static void deferred_renewal_is_journaled_without_another_request(void **state)
 {
     (void)state;
@@ -111,7 +113,8 @@ static void deferred_renewal_is_journaled_without_another_request(void **state)
     assert_int_equal(fixture->broadcasts, 1); /* Only the first post was broadcast. */
 }
 
-/* One step saves 2000 re-sent alerts, so the last of 2001 needs a second step. */
+/* Re-sends that only extend endsAt are journaled when half of the saved lifetime has passed, here
+ * at 2 minutes. One step saves 2000 alerts, so the last one, "2000", needs a second step. */
 static void deferred_renewals_beyond_one_slice_are_journaled_on_time(void **state)
 {
     (void)state;
@@ -127,6 +130,8 @@ static void deferred_renewals_beyond_one_slice_are_journaled_on_time(void **stat
     expect_time(find_alert("2000")->ends_at, 5 * MINUTE_MS);
 }
 
+/* Alert A expires at 5000 ms, before the shutdown snapshot at 6000 ms, so it must be restored as
+ * resolved. An alert that expired during the downtime would instead wait for a renewal. */
 static void downtime_counts_from_the_latest_timestamp_in_any_file(void **state)
 {
     (void)state;
@@ -144,6 +149,8 @@ static void downtime_counts_from_the_latest_timestamp_in_any_file(void **state)
     assert_int_equal(alert_state("A"), ALERT_RESOLVED);
 }
 
+/* The last segment is journal.5, so the engine starts journal.6. That must durably have the current
+ * format version, 3, and the time of the start. */
 static void startup_syncs_version_and_timestamp_to_the_next_segment(void **state)
 {
     (void)state;
@@ -210,6 +217,8 @@ static void discarding_stored_alerts_keeps_silences_and_nflog(void **state)
 
 /* ---- Corrupt files ---- */
 
+/* The first four frames have valid checksums but undecodable payloads, and cause one warning each.
+ * The last warning counts the eight complete frames and the four bytes of "torn". */
 static void invalid_and_unknown_journal_records_are_skipped(void **state)
 {
     (void)state;
@@ -321,7 +330,9 @@ static void expect_stored_record(const char *key, struct str expected)
     buf_deinit(&stored);
 }
 
-/* The checksum matches, so a peer's differing record with the same timestamp does not win. */
+/* For silences and the notification log in turn, a peer sends versions of a restored record that
+ * have the same timestamp but other text ("we" or "he" for "me"). The snapshot's checksum has
+ * matched, so the original stays. */
 static void intact_snapshot_record_is_not_replaced_by_peer_copies(void **state)
 {
     (void)state;
@@ -373,6 +384,7 @@ static void modified_snapshot_record_yields_to_first_differing_copy(void **state
 /* The functions of the file system, saved by a test that replaces one of them. */
 static struct fs real_fs;
 
+/* Replaces fs.stat, and reports the silences file as modified later than all other files. */
 static bool stat_with_newer_silences(struct fs *fs, struct str path, struct fs_stat *info,
                                      struct err *err)
 {
@@ -381,6 +393,8 @@ static bool stat_with_newer_silences(struct fs *fs, struct str path, struct fs_s
     return ok;
 }
 
+/* The silences file is replaced after tocsin's shutdown, so its checksum no longer matches. It is
+ * newer than the other files, which indicates a rollback to Alertmanager and not corruption. */
 static void snapshot_that_alertmanager_wrote_later_causes_no_warning(void **state)
 {
     (void)state;
@@ -395,6 +409,8 @@ static void snapshot_that_alertmanager_wrote_later_causes_no_warning(void **stat
                    "its state, for example by Alertmanager snapshot=silences\n");
 }
 
+/* A corrupt snapshot is normally copied aside. On a full disk, the log says that it was kept
+ * "nowhere". */
 static void corrupt_snapshot_on_full_disk_does_not_fail_startup(void **state)
 {
     (void)state;
@@ -454,6 +470,8 @@ static void write_files_of_version(char version)
     memfs_put(fixture->disk, STR("data/journal.0"), segment);
 }
 
+/* The current format version is 3. The files are a snapshot with one alert, and a journal segment
+ * with another alert and a silence. */
 static void files_of_an_older_version_are_loaded(void **state)
 {
     (void)state;
@@ -465,6 +483,9 @@ static void files_of_an_older_version_are_loaded(void **state)
     assert_int_equal(alerts_count(), 2);
 }
 
+/* The files are a snapshot with one alert, and a journal segment with another alert and a silence.
+ * Their format version is above the supported 3. Both are copied to *.newer, and the copies must
+ * survive the next snapshot. */
 static void files_of_a_newer_version_are_kept_and_yield_only_silences(void **state)
 {
     (void)state;
@@ -536,6 +557,8 @@ static void unreadable_file_fails_startup(void **state)
     }
 }
 
+/* The fixture's engine writes "process 7 on here" to the lock file. Nothing of the longer name of
+ * an earlier owner may remain in the error message. */
 static void second_engine_fails_and_names_the_owner_of_the_directory(void **state)
 {
     (void)state;
@@ -580,6 +603,8 @@ static bool reports_memory_only(void)
     return gauge_get(&alert_engine_stats(fixture->engine)->memory_only) == 1;
 }
 
+/* If the directory is unwritable from the start, the engine runs in memory only, and does not
+ * reject silences as it does after a later failure. */
 static void unwritable_directory_accepts_and_broadcasts_silences(void **state)
 {
     (void)state;
@@ -595,6 +620,8 @@ static void unwritable_directory_accepts_and_broadcasts_silences(void **state)
     assert_true(reports_memory_only());
 }
 
+/* The engine starts in memory-only mode and accepts a silence. After the repair, it must report
+ * that mode until a snapshot has saved the silence. */
 static void repaired_directory_has_all_silences_when_warning_ends(void **state)
 {
     (void)state;
@@ -613,6 +640,8 @@ static void repaired_directory_has_all_silences_when_warning_ends(void **state)
     assert_int_equal(silences_count(), 1);
 }
 
+/* The engine accepts silences in memory only while its directory has never been writable. After the
+ * repair, a silence that cannot be written fails as usual. */
 static void repaired_directory_rejects_silences_if_it_fails_again(void **state)
 {
     (void)state;
@@ -671,6 +700,7 @@ static void new_directory_survives_power_failure(void **state)
 
 static struct buf synced_directories;
 
+/* Replaces fs.sync_dir. Records each path in synced_directories, and fails for "x/denied". */
 static bool record_directory_sync(struct fs *fs, struct str path, struct err *err)
 {
     buf_printf(&synced_directories, "%.*s ", STR_ARG(path));
@@ -679,7 +709,8 @@ static bool record_directory_sync(struct fs *fs, struct str path, struct err *er
     return real_fs.sync_dir(fs, path, err);
 }
 
-/* The parents are synced from the innermost outwards, and then the directory itself. */
+/* The parents are synced from the innermost outwards, and then the directory itself. `synced` lists
+ * the attempts in order. The sync of "x/denied" fails, so its parents are skipped. */
 static void parent_directories_are_synced_as_far_as_permitted(void **state)
 {
     (void)state;
@@ -712,6 +743,8 @@ static bool deny_writing_the_lock_file(struct fs *fs, struct str path, unsigned 
     return real_fs.open(fs, path, flags, file, err);
 }
 
+/* The lock file can be opened only for reading. The first engine still locks it, but cannot write
+ * its own name, so the second engine's error names the earlier owner. */
 static void lock_file_of_another_user_can_be_locked(void **state)
 {
     (void)state;
@@ -724,7 +757,9 @@ static void lock_file_of_another_user_can_be_locked(void **state)
         "storage path \"data/\" is in use by root; each process needs one of its own");
 }
 
-/* A marker records that a group has notified the resolution of an alert. */
+/* A marker records that a group has notified the resolution of an alert. All markers must survive a
+ * restart: two through the journal, and through a snapshot one more than fit into a single
+ * record. */
 static void notified_markers_spanning_records_are_restored(void **state)
 {
     (void)state;

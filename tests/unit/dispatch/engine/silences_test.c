@@ -34,6 +34,8 @@ static void silence_takes_effect_only_after_it_is_synced(void **state)
     assert_true(next_step_ms() > 0); /* The dispatcher has already processed it. */
 }
 
+/* Changing a silence's matchers expires it and creates a new one. Both changes share one journal
+ * record, so that a crash cannot separate them. */
 static void replacement_is_one_journal_record_and_two_broadcasts(void **state)
 {
     (void)state;
@@ -126,6 +128,8 @@ static void changes_of_one_silence_wait_for_each_other(void **state)
     assert_false(str_eq(returned_id(update), id));
 }
 
+/* The write of a replacement (a change of matchers) fails. The update that waited for the same ID
+ * must then succeed on the original silence, and the limit of two must allow another silence. */
 static void failed_request_releases_its_id_and_its_share_of_the_limit(void **state)
 {
     (void)state;

@@ -88,6 +88,8 @@ static void snapshots_update_the_maintenance_metrics(void **state)
     assert_int_equal(file_contents("data/nflog").n, entries.n);
 }
 
+/* All 501 silences and log entries are past their retention when maintenance starts after two
+ * hours. Its first step deletes 500 silences, and the snapshot files that follow are empty. */
 static void expired_data_is_collected_500_per_step_before_snapshot(void **state)
 {
     (void)state;
@@ -107,6 +109,8 @@ static void expired_data_is_collected_500_per_step_before_snapshot(void **state)
     assert_int_equal(file_contents("data/nflog").n, 0);
 }
 
+/* A snapshot is encoded in bounded slices, and each store here needs more than one. No journal
+ * segment remains, so the restart restores everything from the snapshot. */
 static void snapshot_includes_state_larger_than_a_slice(void **state)
 {
     (void)state;
@@ -144,6 +148,8 @@ static void snapshot_includes_state_larger_than_a_slice(void **state)
     dispatch_view_release(view);
 }
 
+/* The snapshot is due at 5000 ms, but starts only when the first silence has been written. It does
+ * not wait for the second, which is saved in the new segment journal.1. */
 static void snapshot_waits_only_for_earlier_requests(void **state)
 {
     (void)state;
@@ -169,6 +175,8 @@ static void snapshot_waits_only_for_earlier_requests(void **state)
     assert_int_equal(silences_count(), 2);
 }
 
+/* The snapshot at 5000 ms takes until 12000 ms. That does not count as a stalled disk, and the
+ * snapshot at 10000 ms is skipped. */
 static void slow_snapshot_is_tolerated_and_not_overlapped(void **state)
 {
     (void)state;
@@ -183,6 +191,8 @@ static void slow_snapshot_is_tolerated_and_not_overlapped(void **state)
                    "at 15000 ms: snapshot write\n");
 }
 
+/* A snapshot has one file each for alerts, silences and the notification log. Each round fails the
+ * sync of one of them. */
 static void failed_snapshot_keeps_journal_and_retries_in_a_minute(void **state)
 {
     (void)state;
@@ -236,7 +246,9 @@ static void snapshot_started_before_recovery_is_repeated(void **state)
                    "at 5000 ms: snapshot write\n");
 }
 
-/* After a rollback, Alertmanager reads only the snapshot. */
+/* The silence is requested while the snapshot of 5000 ms is being written, so the shutdown must
+ * write another. The journal is not enough, because Alertmanager reads only the snapshot after a
+ * rollback. */
 static void shutdown_during_a_snapshot_saves_later_silences(void **state)
 {
     (void)state;
@@ -251,6 +263,7 @@ static void shutdown_during_a_snapshot_saves_later_silences(void **state)
     assert_true(str_contains(file_contents("data/silences"), returned_id(call)));
 }
 
+/* Returns how many steps a new engine takes to write a snapshot of `count` alerts. */
 static size_t steps_for_snapshot_of_alerts(size_t count)
 {
     reset_fixture();
@@ -273,6 +286,8 @@ static void snapshot_step_encodes_at_most_2000_alerts(void **state)
     assert_int_equal(steps_for_full_slice, steps_for_partial_slice + 1);
 }
 
+/* The failed write of the silence has already logged the full disk. The snapshot at 500 ms fails
+ * too, which is only counted. */
 static void snapshot_failure_on_failing_disk_is_not_logged_again(void **state)
 {
     (void)state;
@@ -287,6 +302,7 @@ static void snapshot_failure_on_failing_disk_is_not_logged_again(void **state)
     assert_int_equal(counter_get(&metrics_of_nflog()->maintenance_errors), 1);
 }
 
+/* A snapshot falls due at 5000 ms. Each round crashes the engine one step further into it. */
 static void engine_freed_during_snapshot_loses_nothing(void **state)
 {
     (void)state;

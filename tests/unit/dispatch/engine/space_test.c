@@ -29,6 +29,7 @@ static void start_on_small_volume(void)
     start_standalone_engine();
 }
 
+/* Posts alerts of about 20 kB with the instances "0", "1" and so on, one per request. */
 static void post_large_alerts(size_t count, int64_t lifetime_ms)
 {
     const struct label text = { STR("text"), text_of_length(ALERT_BYTES) };
@@ -51,13 +52,15 @@ static bool exists(const char *path)
     return fs_exists(memfs_fs(fixture->disk), str_c(path));
 }
 
+/* 40 alerts of 20 kB resolve and fire five times, which posts twice the size of the 4 MiB volume.
+ * Nothing may be logged, and a restart must restore all of them, up to the last one, "39". */
 static void alerts_that_fit_survive_any_number_of_changes(void **state)
 {
     (void)state;
     start_on_small_volume();
     for (int round = 0; round < 5; round++) {
         post_large_alerts(FITTING, /*lifetime_ms=*/0);
-        post_large_alerts(FITTING, HOUR_MS);
+        post_large_alerts(FITTING, /*lifetime_ms=*/HOUR_MS);
     }
     assert_int_equal(fixture->log.n, 0);
 
@@ -66,11 +69,14 @@ static void alerts_that_fit_survive_any_number_of_changes(void **state)
     assert_int_equal(alert_state("39"), ALERT_FIRING);
 }
 
+/* 5 MB of alerts exceed the 4 MiB volume. The engine keeps them in memory, logs that once, and
+ * still saves the silence. A restart must not restore the alerts that were written earlier, because
+ * they could be outdated. */
 static void storm_stays_in_memory_and_leaves_no_outdated_alerts(void **state)
 {
     (void)state;
     start_on_small_volume();
-    post_large_alerts(STORM, HOUR_MS);
+    post_large_alerts(STORM, /*lifetime_ms=*/HOUR_MS);
     create_silence();
     run_for_ms(2 * MINUTE_MS);
 
@@ -87,11 +93,13 @@ static void storm_stays_in_memory_and_leaves_no_outdated_alerts(void **state)
     assert_int_equal(silences_count(), 1);
 }
 
+/* The storm exceeds the volume, so alerts are kept only in memory. After it has expired, the engine
+ * must save the one alert that still fires. */
 static void alerts_are_stored_again_after_the_storm(void **state)
 {
     (void)state;
     start_on_small_volume();
-    post_large_alerts(STORM, MINUTE_MS);
+    post_large_alerts(STORM, /*lifetime_ms=*/MINUTE_MS);
     fire_alert("lasting");
     assert_false(stores_alerts());
 
@@ -103,11 +111,13 @@ static void alerts_are_stored_again_after_the_storm(void **state)
     assert_int_equal(alert_state("lasting"), ALERT_FIRING);
 }
 
+/* The storm exceeds the volume, so it is kept only in memory. Once the volume has grown, the engine
+ * must save the alerts without another post. */
 static void alerts_are_stored_again_on_an_enlarged_volume(void **state)
 {
     (void)state;
     start_on_small_volume();
-    post_large_alerts(STORM, HOUR_MS);
+    post_large_alerts(STORM, /*lifetime_ms=*/HOUR_MS);
     run_for_ms(MINUTE_MS);
 
     resize_volume(10 * VOLUME_BYTES);
@@ -117,22 +127,26 @@ static void alerts_are_stored_again_on_an_enlarged_volume(void **state)
     assert_int_equal(alerts_count(), STORM);
 }
 
+/* The alerts expire after one minute. Most of their disk space must be free a minute later, long
+ * before the periodic snapshot at 1000 s. */
 static void ended_alerts_free_their_space_before_maintenance(void **state)
 {
     (void)state;
     start_on_small_volume();
-    post_large_alerts(FITTING, MINUTE_MS);
+    post_large_alerts(FITTING, /*lifetime_ms=*/MINUTE_MS);
 
     run_for_ms(2 * MINUTE_MS);
 
     assert_true(memfs_bytes(fixture->disk) < FITTING * ALERT_BYTES / 4);
 }
 
+/* The engine restarts on a volume that its own files fill completely. It must load the alerts into
+ * memory, free their disk space, and save the silence in a snapshot. */
 static void volume_that_is_full_at_startup_is_repaired(void **state)
 {
     (void)state;
     start_standalone_engine();
-    post_large_alerts(STORM, HOUR_MS);
+    post_large_alerts(STORM, /*lifetime_ms=*/HOUR_MS);
     const struct str id = create_silence();
     crash_engine();
     memfs_put(fixture->disk, STR("data/history"), text_of_length(10000));
@@ -146,7 +160,9 @@ static void volume_that_is_full_at_startup_is_repaired(void **state)
     assert_true(memfs_bytes(fixture->disk) < volume_bytes / 10);
 }
 
-/* fill_disk() acts like a quota here, because the measurement still finds free space. */
+/* The shutdown snapshot finds the disk full. Deleting the history file makes enough room for both
+ * the silence and the alert. fill_disk() acts like a quota here, because the measurement still
+ * finds free space. */
 static void full_disk_costs_the_history_before_the_alerts(void **state)
 {
     (void)state;
@@ -163,13 +179,15 @@ static void full_disk_costs_the_history_before_the_alerts(void **state)
     assert_int_equal(alerts_count(), 1);
 }
 
+/* The shutdown snapshot finds either no free space, or 1000 bytes, which suffice only for the
+ * silence. Both times, the engine gives up the stored alerts and saves the silence. */
 static void full_disk_costs_the_alerts_before_the_silences(void **state)
 {
     (void)state;
     for (uint64_t free_bytes = 0; free_bytes <= 1000; free_bytes += 1000) {
         reset_fixture();
         start_on_small_volume();
-        post_large_alerts(FITTING, HOUR_MS);
+        post_large_alerts(FITTING, /*lifetime_ms=*/HOUR_MS);
         const struct str id = create_silence();
         limit_free_disk_bytes(free_bytes);
 
@@ -180,6 +198,8 @@ static void full_disk_costs_the_alerts_before_the_silences(void **state)
     }
 }
 
+/* A large journal causes a snapshot, which frees its space. This file takes half of the volume but
+ * only resembles a segment, so a snapshot would free nothing. */
 static void unknown_file_causes_no_snapshots(void **state)
 {
     (void)state;
@@ -191,11 +211,13 @@ static void unknown_file_causes_no_snapshots(void **state)
     EXPECT_NO_EFFECTS();
 }
 
+/* At shutdown, the first disk job must already save the silence. The 5 MB of alerts are written in
+ * jobs of less than 1 MiB each, which together form a complete snapshot. */
 static void final_snapshot_writes_silences_and_then_small_pieces(void **state)
 {
     (void)state;
     start_standalone_engine();
-    post_large_alerts(STORM, HOUR_MS);
+    post_large_alerts(STORM, /*lifetime_ms=*/HOUR_MS);
     const struct str id = create_silence();
 
     alert_engine_stop(fixture->engine, now());
@@ -211,11 +233,13 @@ static void final_snapshot_writes_silences_and_then_small_pieces(void **state)
     assert_int_equal(alerts_count(), STORM);
 }
 
+/* The shutdown snapshot writes 5 MB of alerts in pieces, and its fifth write fails. No partial file
+ * may remain, and the restart restores all alerts from the journal. */
 static void failed_piece_loses_no_alerts(void **state)
 {
     (void)state;
     start_standalone_engine();
-    post_large_alerts(STORM, HOUR_MS);
+    post_large_alerts(STORM, /*lifetime_ms=*/HOUR_MS);
     memfs_set_faults(fixture->disk, &(struct memfs_faults){ .fail_write_at = 5 });
 
     restart_engine(FROM_SNAPSHOT, /*downtime_ms=*/0);

@@ -4,11 +4,15 @@
 
 static const uint64_t MIB = 1 << 20, RESERVE_BYTES = 1 << 20;
 
+/* Returns the size limits of the alerts, the journal and the history on a volume with this
+ * usage. */
 static struct volume_budget budget_of(struct volume_usage usage)
 {
     return volume_budget_of(&usage, RESERVE_BYTES, /*next_state_bytes=*/0);
 }
 
+/* For random volumes, a tenth must stay free when all files reach their limits. state_bytes is the
+ * size of the silences and the notification log, which need room for two further copies. */
 static void files_at_their_limits_leave_room_for_silences(void **state)
 {
     (void)state;
@@ -29,6 +33,8 @@ static void files_at_their_limits_leave_room_for_silences(void **state)
     }
 }
 
+/* Both volumes have 50 MiB. One is empty, and the other is filled by tocsin's own files. The alerts
+ * get the same limit on both, and the journal and the history must shrink instead. */
 static void own_files_do_not_reduce_the_limit_of_alerts(void **state)
 {
     (void)state;
@@ -42,6 +48,8 @@ static void own_files_do_not_reduce_the_limit_of_alerts(void **state)
     assert_true(budget_of(full).journal_bytes < full.journal_bytes);
 }
 
+/* The alerts take 15 MiB of a 50 MiB volume, and need room for the journal and their next snapshot
+ * too. That leaves nothing for the history. */
 static void history_yields_to_alerts(void **state)
 {
     (void)state;
@@ -52,17 +60,21 @@ static void history_yields_to_alerts(void **state)
     assert_true(budget.alerts_bytes > 10 * MIB);
 }
 
+/* The next snapshot of the silences and the notification log will have 17 MiB. Three copies of it
+ * must fit, which takes the whole 50 MiB volume. */
 static void unwritten_silences_displace_alerts_and_history(void **state)
 {
     (void)state;
     const struct volume_usage usage = { .free_bytes = 50 * MIB };
-    const struct volume_budget budget = volume_budget_of(&usage, RESERVE_BYTES, 17 * MIB);
+    const struct volume_budget budget =
+        volume_budget_of(&usage, RESERVE_BYTES, /*next_state_bytes=*/17 * MIB);
 
     assert_int_equal(budget.alerts_bytes, 0);
     assert_int_equal(budget.history_bytes, 0);
     assert_true(budget.journal_bytes > MIB); /* Otherwise each silence would cause a snapshot. */
 }
 
+/* A volume of about 1 GB must have room for 150 MiB of alerts and 64 MiB of history. */
 static void recommended_volume_holds_a_storm_and_the_history(void **state)
 {
     (void)state;

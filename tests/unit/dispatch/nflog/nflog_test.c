@@ -109,7 +109,8 @@ static bool merge_into(struct nflog *log, struct wire_time now, struct str recor
 {
     struct buf relayed = { 0 };
     assert_true(is_valid_message(record));
-    assert_int_equal(nflog_replica(log).merge(log, now, record, SIZE_MAX, append_bytes, &relayed),
+    assert_int_equal(nflog_replica(log).merge(log, now, record, /*records_max=*/SIZE_MAX,
+                                              append_bytes, &relayed),
                      record.n);
     if (relayed.n == 0)
         return false;
@@ -128,7 +129,7 @@ static struct str full_state(void)
 static void collect_garbage(struct wire_time now)
 {
     size_t cursor = 0;
-    nflog_gc(local, now, &cursor, SIZE_MAX);
+    nflog_gc(local, now, &cursor, /*count_max=*/SIZE_MAX);
 }
 
 static const struct nflog_value receiver_data[] = {
@@ -139,6 +140,8 @@ static const struct nflog_value receiver_data[] = {
 
 /* ---- Logging and queries ---- */
 
+/* The numbers in the lists are arbitrary alert hashes. receiver_data has the string "x", the
+ * integer -3 and the double 0.5. An entry expires after two repeat intervals. */
 static void logged_entry_is_returned_with_all_fields(void **state)
 {
     (void)state;
@@ -161,6 +164,7 @@ static void logged_entry_is_returned_with_all_fields(void **state)
     assert_same_alerts(query(peer, KEY), logged);
 }
 
+/* The first query finds no entry, which counts as an error. Both queries are timed. */
 static void queries_are_counted_and_timed_with_alertmanager_buckets(void **state)
 {
     (void)state;
@@ -192,6 +196,8 @@ static void record_of_an_entry_is_found_by_key(void **state)
     assert_false(nflog_record(local, KEY, &out));
 }
 
+/* The stored entry is dated 100s, but the clock now shows 50s. The new entry is dated 1 ns after
+ * the stored one, so that it counts as newer. */
 static void local_entry_supersedes_entry_from_fast_clock(void **state)
 {
     (void)state;
@@ -203,6 +209,8 @@ static void local_entry_supersedes_entry_from_fast_clock(void **state)
     assert_time_equal(query(local, KEY).timestamp, wire_time_add_ns(at_s(100), 1));
 }
 
+/* The group key alone fills the maximum record size. The entry can be queried locally, but it
+ * yields no record for peers or snapshots, and is counted as dropped. */
 static void oversized_entry_stays_in_memory_only(void **state)
 {
     (void)state;
@@ -231,6 +239,8 @@ static void receiver_name_with_invalid_utf8_is_sanitized(void **state)
     assert_str(query(peer, key_of(entry)).receiver.name, "r\uFFFD");
 }
 
+/* received_at is the time at which a log wrote the entry (5s) or merged it (9s). It is INT64_MAX
+ * for an entry that was loaded from a snapshot. */
 static void entry_has_a_time_of_receipt_unless_it_was_loaded(void **state)
 {
     (void)state;
@@ -274,6 +284,8 @@ static void free_accepts_null(void **state)
 
 /* ---- Expiry ---- */
 
+/* An entry normally lives for two repeat intervals. The retention applies instead if the interval
+ * is 0, or if twice the interval is longer or would overflow. */
 static void retention_limits_entry_lifetime(void **state)
 {
     (void)state;
@@ -324,6 +336,8 @@ static void memory_estimate_covers_three_copies_until_collection(void **state)
     assert_int_equal(nflog_peak_bytes(local), 0);
 }
 
+/* Each round logs 20 entries with new keys and collects them. A scan of only 20 slots reaches the
+ * end of the table every time, so the table has not grown. */
 static void freed_slots_are_reused(void **state)
 {
     (void)state;
@@ -334,7 +348,8 @@ static void freed_slots_are_reused(void **state)
                              (struct nflog_entry){ .receiver.idx = ENTRIES * round + i });
 
         size_t cursor = 0;
-        const bool slots_remain = nflog_gc(local, at_s(RETENTION_S), &cursor, ENTRIES);
+        const bool slots_remain =
+            nflog_gc(local, at_s(RETENTION_S), &cursor, /*count_max=*/ENTRIES);
 
         assert_false(slots_remain);
         assert_int_equal(nflog_count(local), 0);
@@ -434,6 +449,8 @@ static void future_entry_does_not_suppress_after_own_notification(void **state)
     }
 }
 
+/* The second entry is dated 30s ahead of the local clock. This replica has sent no notification
+ * that could conflict with it, so it is accepted unchanged. */
 static void future_entry_replaces_the_entry_of_a_peer(void **state)
 {
     (void)state;
@@ -444,6 +461,8 @@ static void future_entry_replaces_the_entry_of_a_peer(void **state)
     assert_same_alerts(query(local, KEY), ENTRY(RESOLVED(1, 2)));
 }
 
+/* A merge from a peer ignores an entry that has expired or is dated YEAR_9999_S or later. Loading a
+ * snapshot ignores only the latter. "g://0" is the key of group g with an empty receiver. */
 static void timestamp_is_always_checked_and_expiry_only_for_peers(void **state)
 {
     (void)state;
@@ -489,10 +508,14 @@ static void only_records_of_up_to_700_bytes_count_as_propagated(void **state)
         assert_int_equal(record.n, bytes);
 
         assert_true(merge_into(local, at_s(0), record));
+
+        /* The 700-byte record sets the counter to 1, and the 701-byte record leaves it there. */
         assert_int_equal(counter_get(&nflog_stats(local)->propagated), 1);
     }
 }
 
+/* Records of equal size with unknown protobuf fields are merged seven at a time, and then encoded
+ * in slices of about 100 bytes. The output must equal the input byte for byte. */
 static void unknown_fields_survive_and_slices_lose_nothing(void **state)
 {
     (void)state;
@@ -508,7 +531,8 @@ static void unknown_fields_survive_and_slices_lose_nothing(void **state)
     const struct replicated_state replica = nflog_replica(local);
     const size_t slice_bytes = message.n / RECORDS * SLICE_RECORDS;
     for (struct str rest = buf_view(&message); rest.n; rest = str_from(rest, slice_bytes))
-        assert_int_equal(replica.merge(local, at_s(2), rest, SLICE_RECORDS, NULL, NULL),
+        assert_int_equal(replica.merge(local, at_s(2), rest, SLICE_RECORDS, /*changed=*/NULL,
+                                       /*arg=*/NULL),
                          slice_bytes);
     uint64_t cursor = 0;
     while (replica.encode(local, &cursor, /*bytes_max=*/100, &out))
@@ -521,6 +545,8 @@ static void unknown_fields_survive_and_slices_lose_nothing(void **state)
 
 /* ---- Encoding ---- */
 
+/* ENTRY() supplies the group and the receiver, and receiver_data is s="x", i=-3 and d=0.5. The
+ * entry expires two repeat intervals (7200s) after it is logged. */
 static void entry_encoding_matches_alertmanager(void **state)
 {
     (void)state;
@@ -542,6 +568,8 @@ static void entry_encoding_matches_alertmanager(void **state)
     assert_bytes(record, expected);
 }
 
+/* Two empty entries are logged at the same time, so the second is dated 1 ns later. It expires
+ * after two repeat intervals (7200s). */
 static void empty_fields_are_omitted_and_timestamps_are_unique(void **state)
 {
     (void)state;
@@ -553,6 +581,8 @@ static void empty_fields_are_omitted_and_timestamps_are_unique(void **state)
                                   "expires_at: at_s(7210)+1ns }"));
 }
 
+/* The fields with the value 1, and idx: 'x', have the wrong protobuf wire type. The entry for 'g'
+ * replaces the one for 'first' entirely, so it does not inherit that timestamp. */
 static void last_entry_of_a_record_wins_and_mistyped_fields_are_ignored(void **state)
 {
     (void)state;
@@ -570,6 +600,8 @@ static void last_entry_of_a_record_wins_and_mistyped_fields_are_ignored(void **s
     assert_time_equal(entry.expires_at, at_s(99));
 }
 
+/* Protobuf allows a repeated number as a single field (firing: 1) or packed (firing { ... }).
+ * "g://0" is the key of group g with an empty receiver. */
 static void packed_and_unpacked_lists_are_joined(void **state)
 {
     (void)state;
@@ -582,6 +614,8 @@ static void packed_and_unpacked_lists_are_joined(void **state)
     assert_same_alerts(query(local, STR("g://0")), ENTRY(FIRING(1, 2, 3), RESOLVED(5, 6)));
 }
 
+/* The fields with the value 1, and int: 'x', have the wrong wire type and are ignored. Key a ends
+ * with the integer 7, b has no valid value and is an empty string, and c is a double. */
 static void last_well_typed_value_of_a_data_key_wins(void **state)
 {
     (void)state;
@@ -630,6 +664,7 @@ static void corruption_anywhere_rejects_entry(void **state)
     }
 }
 
+/* Only the last entry of a record counts, so the receiver of the first one does not help. */
 static void entry_without_a_receiver_is_rejected(void **state)
 {
     (void)state;
@@ -668,6 +703,8 @@ static void entry_is_limited_to_1024_data_keys(void **state)
     assert_false(is_valid_message(PROTOBUF("record { entry { receiver {} %s data {} } }", out.p)));
 }
 
+/* The list of unresolved alerts is encoded as one more data key. With all keys in use, the list is
+ * dropped and counted, so that the record stays valid. */
 static void entry_with_1024_data_keys_drops_its_unresolved_alerts(void **state)
 {
     (void)state;
@@ -686,6 +723,7 @@ static void entry_with_1024_data_keys_drops_its_unresolved_alerts(void **state)
     assert_int_equal(dropped_seen("nflog_entry") - dropped_before, 1);
 }
 
+/* An unknown field pads the record to exactly the limit. One more byte makes it invalid. */
 static void record_is_limited_to_4_mib(void **state)
 {
     (void)state;

@@ -89,6 +89,7 @@ static void shutdown_event_names_the_instance(void **state)
                                  " 'data': {'alertmanagerShutdownEvent': {}}}");
 }
 
+/* A NULL recorder is disabled. The test passes if no call dereferences its NULL arguments. */
 static void disabled_recorder_does_not_read_its_arguments(void **state)
 {
     (void)state;
@@ -102,7 +103,7 @@ static void disabled_recorder_does_not_read_its_arguments(void **state)
     events_notification(disabled, now, NULL);
     events_silence(disabled, now, NULL, /*updated=*/false);
     events_silence_muted(disabled, now, NULL, NULL);
-    events_inhibition_muted(disabled, now, NULL, NULL, 0);
+    events_inhibition_muted(disabled, now, NULL, NULL, /*by=*/0);
 }
 
 /* ---- Alerts ---- */
@@ -131,6 +132,7 @@ static void recorded_alert_event_has_alertmanager_format(void **state)
     alert_release(annotated);
 }
 
+/* ALERT_FIELDS is the JSON of the fixture's alert without its end. `now` is 16:00:00.5. */
 static void created_alert_that_ends_now_is_resolved(void **state)
 {
     (void)state;
@@ -141,6 +143,7 @@ static void created_alert_that_ends_now_is_resolved(void **state)
                       "  'endsAt': '2025-12-24T16:00:00.5Z', 'resolved': true}}");
 }
 
+/* ALERT_FIELDS is the JSON of the fixture's alert without its end. `now` is 16:00:00.5. */
 static void grouped_alert_that_ends_now_is_resolved(void **state)
 {
     (void)state;
@@ -168,6 +171,7 @@ static void alert_that_leaves_its_group_is_resolved_whatever_its_end(void **stat
                       "  'groupInfo':" MINIMAL_GROUP "}");
 }
 
+/* The group ID is the SHA-256 of the group key. The empty pattern of matcher b is omitted. */
 static void group_info_has_labels_receiver_and_matchers(void **state)
 {
     (void)state;
@@ -207,6 +211,8 @@ static void group_info_has_labels_receiver_and_matchers(void **state)
 #define UNRESOLVED_ALERT                                                                           \
     "{'fingerprint': '7', 'details': {" ALERT_FIELDS ", 'endsAt': '0001-01-01T00:00:00Z'}}"
 
+/* The fixture's alert, with fingerprint 7, is passed as muted, firing and resolved, and the event
+ * reorders the three. UNRESOLVED_ALERT is its JSON with Go's zero time as the end. */
 static void notification_event_lists_firing_resolved_then_muted_alerts(void **state)
 {
     (void)state;
@@ -294,6 +300,8 @@ static const struct silence minimal_silence = { .id = STR_INIT("id1"),
     "{'id': 'id1', 'matchers': [" A_IS_1 "]," SILENCE_TIMES ","                                    \
     " 'matcherSets': [{'matchers': [" A_IS_1 "]}]}"
 
+/* minimal_silence has only an ID, one matcher and its times. Its JSON, MINIMAL_SILENCE, has no keys
+ * for the author, the comment or the annotations. */
 static void created_silence_omits_empty_fields(void **state)
 {
     (void)state;
@@ -302,6 +310,8 @@ static void created_silence_omits_empty_fields(void **state)
     EXPECT_EVENT_DATA(EVENT_SILENCE_CREATED, "'silenceCreated': {'silence':" MINIMAL_SILENCE "}");
 }
 
+/* The ID and the times come from minimal_silence. 'matchers' has only the first matcher set, and
+ * 'matcherSets' has both. */
 static void updated_silence_has_all_its_fields(void **state)
 {
     (void)state;

@@ -9,6 +9,8 @@ static void attempt_gets_429(size_t index, int64_t retry_after_ms)
                    .error = STR("status 429"), .retry_after_ms = retry_after_ms);
 }
 
+/* Two groups send to the same webhook. Group 0 would retry within 750 ms, but the Retry-After that
+ * group 1 receives delays both retries by 5s. */
 static void retry_after_pauses_the_retries_of_all_groups(void **state)
 {
     (void)state;
@@ -25,6 +27,8 @@ static void retry_after_pauses_the_retries_of_all_groups(void **state)
     assert_int_equal(fixture.attempts_count, 4);
 }
 
+/* Retry-After pauses only retries. Groups 2 and 3 still start their first attempts, and the open
+ * attempt of group 1 is not withdrawn. */
 static void pause_never_delays_a_first_attempt(void **state)
 {
     (void)state;
@@ -50,7 +54,8 @@ static void status_429_without_retry_after_has_the_ordinary_backoff(void **state
     assert_in_range(ms_until_next_timer(), FIRST_BACKOFF_MIN_MS, FIRST_BACKOFF_MAX_MS);
 }
 
-/* Alertmanager does this for a webhook. */
+/* An integration may report status 429 as a permanent failure, as Alertmanager's webhook does. The
+ * flush then fails without a retry. */
 static void permanent_status_429_ends_the_delivery(void **state)
 {
     (void)state;
@@ -95,6 +100,7 @@ static void pause_ends_with_the_flush_that_caused_it(void **state)
     assert_int_equal(fixture.attempts_count, 3);
 }
 
+/* Webhook 1 is paused for 5s. Webhook 0 still retries after its ordinary backoff. */
 static void pause_affects_only_its_integration(void **state)
 {
     (void)state;
@@ -109,6 +115,7 @@ static void pause_affects_only_its_integration(void **state)
     assert_int_equal(fixture.attempts[2].integration->idx, 0);
 }
 
+/* After the reload, the retry starts within its ordinary backoff instead of after 50s. */
 static void reload_ends_the_pause(void **state)
 {
     (void)state;
@@ -121,6 +128,7 @@ static void reload_ends_the_pause(void **state)
     assert_int_equal(fixture.attempts_count, 2);
 }
 
+/* The request was sent before the reload, and its Retry-After arrives afterwards. */
 static void response_under_an_old_configuration_pauses_nothing(void **state)
 {
     (void)state;
@@ -132,6 +140,7 @@ static void response_under_an_old_configuration_pauses_nothing(void **state)
     assert_int_equal(counter_get(&metrics()->pauses), 0);
 }
 
+/* However many groups have received status 503, the next group starts its attempt at once. */
 static void other_failures_do_not_delay_other_groups(void **state)
 {
     (void)state;

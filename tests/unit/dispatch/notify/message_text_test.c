@@ -67,6 +67,7 @@ static struct str random_text(struct rng *rng, size_t words_max)
     return arena_str_take(&arena, &text);
 }
 
+/* Returns the firing alert Down{host=...} with a description annotation. */
 static struct render_alert *alert_of(struct str host, struct str description)
 {
     struct label *pairs = arena_alloc_array(&arena, 3, sizeof *pairs);
@@ -192,6 +193,7 @@ static void minor_changes_do_not_hide_a_critical_alert(void **state)
     assert_contains(text, "severity=critical");
 }
 
+/* Checks that `text` becomes `expected` when it is escaped for the format. */
 static void assert_written(enum message_format format, const char *text, const char *expected)
 {
     struct buf out = { 0 };
@@ -212,6 +214,8 @@ static void text_has_no_markup_and_no_mention(void **state)
     assert_written(MESSAGE_TELEGRAM_PLAIN, "@user", "@" SOFT_HYPHEN "user");
 }
 
+/* A URL becomes a link in the syntax of each service. Characters that could break that syntax are
+ * encoded, and the punctuation around the URL stays outside the link. */
 static void url_in_a_text_keeps_its_target(void **state)
 {
     (void)state;
@@ -254,6 +258,8 @@ static void footer_adds_only_what_is_missing_and_fits(void **state)
     }
 }
 
+/* Telegram's Markdown is the exception, in which an underscore is escaped within a word too. The
+ * last case checks a heading marker after a leading space. */
 static void underscore_is_escaped_unless_it_is_within_a_word(void **state)
 {
     (void)state;
@@ -264,6 +270,7 @@ static void underscore_is_escaped_unless_it_is_within_a_word(void **state)
     assert_written(MESSAGE_DISCORD, " # a", " \\# a");
 }
 
+/* The URL with a user name is escaped like any text. The one without becomes a <link>. */
 static void url_with_credentials_is_ordinary_text(void **state)
 {
     (void)state;
@@ -271,6 +278,8 @@ static void url_with_credentials_is_ordinary_text(void **state)
     assert_written(MESSAGE_DISCORD, "'http://h/a'", "'<http://h/a>'");
 }
 
+/* message_url() trims and encodes a valid URL. It returns an empty string for another scheme, for
+ * credentials, and for a missing or invalid host. */
 static void only_plain_http_urls_become_links(void **state)
 {
     (void)state;
@@ -329,12 +338,14 @@ static void shortened_text_ends_with_an_ellipsis(void **state)
 static void title_has_no_links_and_is_limited_in_characters(void **state)
 {
     (void)state;
-    assert_str(message_title(&arena, MESSAGE_SLACK, STR("RESOLVED"), STR("http://h/?a&b"), 64),
+    assert_str(message_title(&arena, MESSAGE_SLACK, STR("RESOLVED"), STR("http://h/?a&b"),
+                             /*units_max=*/64),
                "[RESOLVED] http://h/?a&amp;b");
 
+    /* Each é has two bytes, so a limit in bytes would leave fewer than 63 characters. */
     const struct str long_subject = arena_printf(&arena, "ééé%0100d", 0);
     const struct str title =
-        message_title(&arena, MESSAGE_PLAIN, STR("RESOLVED"), long_subject, 64);
+        message_title(&arena, MESSAGE_PLAIN, STR("RESOLVED"), long_subject, /*units_max=*/64);
     assert_in_range(utf8_count(title), 63, 64);
 }
 
@@ -399,6 +410,8 @@ static struct str plain_text(void)
     return message_text(&arena, group_message(), MESSAGE_PLAIN, ALL_PARTS);
 }
 
+/* The labels pod and host identify the alert, so they are in the title and precede app. The blank
+ * annotation is omitted, and a single alert gets no bullet list. */
 static void single_alert_is_described_once_with_key_labels_first(void **state)
 {
     (void)state;
@@ -416,6 +429,8 @@ static void single_alert_is_described_once_with_key_labels_first(void **state)
                              "pod=db-0, host=db1, app=shop");
 }
 
+/* The shared alertname and owner appear once, above the list. The first runbook becomes the link of
+ * the group, so only host c lists its own. */
 static void list_has_only_the_differences_between_alerts(void **state)
 {
     (void)state;
@@ -434,6 +449,8 @@ static void list_has_only_the_differences_between_alerts(void **state)
                              "• host=c · rack: 4 · row: 2 · Runbook: http://wiki/c");
 }
 
+/* Without MESSAGE_WITH_TITLE and MESSAGE_WITH_LINKS, the text has no title, runbooks or action
+ * links. */
 static void title_and_links_are_optional(void **state)
 {
     (void)state;
@@ -447,6 +464,8 @@ static void title_and_links_are_optional(void **state)
                "• host=b");
 }
 
+/* Firing alerts come first, the most severe at the top and in the title. "Started" is the earliest
+ * start of a firing alert. */
 static void alerts_are_listed_by_state_and_severity(void **state)
 {
     (void)state;
@@ -482,6 +501,8 @@ static void up_to_three_changes_precede_the_common_part(void **state)
     assert_str(group_message()->change, "New: Alert on a and 2 more");
 }
 
+/* Alerts a and b are new, and would normally both lead the list. One of the older critical alerts
+ * is moved up to second place. */
 static void most_severe_alert_follows_the_first_change(void **state)
 {
     (void)state;
@@ -507,6 +528,8 @@ static void title_of_a_partial_resolution_names_what_still_fires(void **state)
     assert_str(group_message()->title, "[FIRING:1] Resolved: Slow · Still firing: Down");
 }
 
+/* A list item normally shows the labels that are not common to the group. The first alert has none,
+ * so its item shows the alertname. */
 static void alert_without_labels_of_its_own_has_its_full_name(void **state)
 {
     (void)state;
@@ -527,6 +550,8 @@ static void resolved_group_shows_its_last_end_and_no_reason(void **state)
     assert_starts(plain_text(), "[RESOLVED] Down (+1 more)\nEnded 1970-01-01 00:07 UTC\n");
 }
 
+/* \177 is DEL, and \377 is invalid UTF-8, which becomes U+FFFD. Only the description keeps its line
+ * breaks. */
 static void control_characters_become_spaces(void **state)
 {
     (void)state;
@@ -536,6 +561,7 @@ static void control_characters_become_spaces(void **state)
     assert_str(group_message()->description, "one\ntwo");
 }
 
+/* A summary of 180 characters fits into the title, and one of 240 does not. */
 static void summary_that_the_title_cuts_is_repeated_in_the_description(void **state)
 {
     (void)state;
@@ -547,6 +573,8 @@ static void summary_that_the_title_cuts_is_repeated_in_the_description(void **st
     assert_str(group_message()->description, arena_printf(&arena, "%0240d\ntext", 0).p);
 }
 
+/* The title already shows alertname, host, namespace and severity, so only job is added as a pair.
+ * The label app is not a grouping label. */
 static void title_has_the_grouping_labels_that_the_name_lacks(void **state)
 {
     (void)state;
@@ -565,6 +593,8 @@ static struct str webhook_json(void)
     return arena_str_take(&arena, &json);
 }
 
+/* Receiver a has escalated to b after five minutes, and the delivery to b has failed. The message
+ * for b's fallback receiver states both reasons. */
 static void fallback_of_an_escalation_explains_both(void **state)
 {
     (void)state;
@@ -596,6 +626,8 @@ static void fallback_without_a_known_failure_blames_the_deadline(void **state)
                     "\"fallback\":{\"from\":\"pager\"}}");
 }
 
+/* The last argument of message_footer() is the user's own text. The footer gives the reason for the
+ * fallback only if that text lacks it. */
 static void footer_omits_a_reason_that_the_text_has(void **state)
 {
     (void)state;

@@ -101,7 +101,7 @@ static void configure(enum receiver_kind kind, const char *yaml)
     char text[1024];
     snprintf(text, sizeof text, "%.*s127.0.0.1:%u%s\n", (int)(placeholder - yaml), yaml,
              (unsigned)fixture.port, placeholder + strlen("SERVER"));
-    drive_begin(&fixture.inputs, kind, text, false);
+    drive_begin(&fixture.inputs, kind, text, /*resolved=*/false);
     fixture.integration = (struct notify_integration){ .type = receiver_types[kind],
                                                        .config = fixture.inputs.at.config,
                                                        .name = receiver_types[kind]->name };
@@ -248,12 +248,14 @@ static void status_429_with_retry_after_is_temporary(void **state)
     assert_int_equal(attempt->retry_after_ms, 7000);
 }
 
+/* Sends status 200 with two of the nine announced body bytes, and closes the connection. */
 static void send_truncated_success(int connection)
 {
     socket_send_text(connection, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok");
     shutdown(connection, SHUT_RDWR);
 }
 
+/* The connection closes in the middle of the response body, but a webhook needs only the status. */
 static void truncated_2xx_from_a_webhook_is_a_success(void **state)
 {
     (void)state;
@@ -266,7 +268,7 @@ static void truncated_2xx_from_a_webhook_is_a_success(void **state)
     assert_int_equal(attempt->outcome, SEND_DONE);
 }
 
-/* Slack reports errors in the body. */
+/* Slack reports errors in the body, so status 200 with an incomplete body is not a success. */
 static void truncated_2xx_from_slack_is_retried(void **state)
 {
     (void)state;
@@ -301,6 +303,8 @@ static void receiver_success_with_oversized_header_is_accepted(void **state)
     buf_deinit(&response);
 }
 
+/* The fixture's notification has two alerts. The field .X does not exist, so that template
+ * fails. */
 static void route_labels_are_rendered_and_invalid_ones_omitted(void **state)
 {
     (void)state;
@@ -316,6 +320,7 @@ static void route_labels_are_rendered_and_invalid_ones_omitted(void **state)
     assert_true(str_contains(request, STR("\"routeLabels\":{\"count\":\"2\"}")));
 }
 
+/* The test acts as the SMTP server. The sender am@example.org is the fixture's global smtp_from. */
 static void email_is_sent_by_smtp(void **state)
 {
     (void)state;
@@ -360,6 +365,8 @@ static void secret_url_is_redacted_in_a_connection_error(void **state)
     assert_null(strstr(attempt->error, "secret-token"));
 }
 
+/* The Location header is not a valid URL. It contains the secret, so the error must not quote
+ * it. */
 static void secret_url_is_redacted_in_a_redirect_error(void **state)
 {
     (void)state;
@@ -382,6 +389,8 @@ static void accept_wechat_message_with_token(int connection)
     send_response(connection, "200 OK", "{\"errcode\":0}");
 }
 
+/* The first WeChat attempt needs two requests, for a token and for the message. The second attempt
+ * uses the cached token and needs one. */
 static void receiver_token_is_reused_across_notifications(void **state)
 {
     (void)state;
@@ -427,6 +436,8 @@ static void withdrawn_attempt_awaits_its_response_and_sends_no_more(void **state
     accept_wechat_message_with_token(connection);
 }
 
+/* Withdrawing an attempt prevents only requests that have not been sent. The server already has
+ * this one, so its response counts. */
 static void attempt_withdrawn_after_its_last_request_can_succeed(void **state)
 {
     (void)state;
@@ -441,6 +452,7 @@ static void attempt_withdrawn_after_its_last_request_can_succeed(void **state)
     assert_int_equal(attempt->outcome, SEND_DONE);
 }
 
+/* The event loop has not run, so nothing has been sent when the attempt is withdrawn. */
 static void attempt_withdrawn_before_its_request_ends_at_once(void **state)
 {
     (void)state;
@@ -492,6 +504,8 @@ static void freeing_the_driver_cancels_open_attempts(void **state)
 
 /* ---- Deadlines ---- */
 
+/* The server never responds. The webhook has no timeout setting, so the error must blame the
+ * deadline and not a "configured" timeout. */
 static void attempt_without_a_response_ends_at_its_deadline(void **state)
 {
     (void)state;

@@ -43,7 +43,7 @@ static void silence(const char *alertname)
 static enum notify_reason flush_and_deliver(struct alert_slot **alerts, size_t count)
 {
     size_t cursor = 0;
-    nflog_gc(fixture.log, wall_now(), &cursor, SIZE_MAX);
+    nflog_gc(fixture.log, wall_now(), &cursor, /*count_max=*/SIZE_MAX);
     const size_t attempt = fixture.attempts_count;
     flush_alerts(alerts, count);
 
@@ -81,6 +81,8 @@ static void success_is_logged_and_not_repeated(void **state)
     assert_int_equal(webhook_counter(metrics()->notifications), 1);
 }
 
+/* Attempts 0 and 1 go to webhooks 0 and 1. Only the success enters the notification log, so the
+ * second flush sends to webhook 1 alone. */
 static void next_flush_repeats_only_the_failed_integration(void **state)
 {
     (void)state;
@@ -99,6 +101,8 @@ static void next_flush_repeats_only_the_failed_integration(void **state)
     assert_int_equal(fixture.attempts[2].integration->idx, 1);
 }
 
+/* The resolution is not sent, but it gets the second notification log record. The next firing
+ * therefore counts as a first notification. */
 static void without_send_resolved_the_log_is_written_and_nothing_sent(void **state)
 {
     (void)state;
@@ -123,6 +127,8 @@ static void use_log_retention_ms(int64_t retention_ms)
     nflog_free(old_log);
 }
 
+/* Each flush first collects expired notification log entries. If the entry expired with the
+ * retention, the unchanged alert would be sent again before the repeat interval of one hour. */
 static void short_retention_does_not_shorten_repeat_interval(void **state)
 {
     (void)state;
@@ -231,13 +237,16 @@ static void retries_count_as_one_notification_and_log_the_error_once(void **stat
     assert_int_equal(webhook_counter(metrics()->notifications), 1);
 }
 
-/* Returns the next backoff, which the notifier draws from 50% to 150% of the interval. */
+/* Returns the next backoff, which the notifier draws from 50% to 150% of the interval. It uses a
+ * copy of the random generator, so the notifier still gets the same number. */
 static int64_t predict_backoff_ms(double interval_ms)
 {
     struct rng copy = fixture.rng;
     return (int64_t)(interval_ms * (0.5 + rng_unit(&copy)));
 }
 
+/* Fifteen attempts each fail after 100 ms. That is enough for the backoff interval, which starts at
+ * 500 ms, to reach its maximum. */
 static void backoff_grows_by_half_up_to_a_minute(void **state)
 {
     (void)state;
@@ -256,7 +265,7 @@ static void backoff_grows_by_half_up_to_a_minute(void **state)
         run_for_ms(backoff_ms);
         const struct notify_attempt *retry = &fixture.attempts[attempt + 1];
         assert_int_equal(retry->number, fixture.attempts[attempt].number + 1);
-        /* It is built only once. */
+        /* Every retry reuses the notification of the first attempt. */
         assert_ptr_equal(retry->notification, notification_of_attempt(0));
         interval_ms = fmin(interval_ms * 1.5, MINUTE_MS);
     }
@@ -289,6 +298,8 @@ static void unrecoverable_error_ends_the_flush(void **state)
     assert_int_equal(fixture.log_records, 0);
 }
 
+/* The second attempt fails only because the flush has timed out, so the flush reports the earlier
+ * status 503 as the cause. */
 static void deadline_ends_the_retries_with_the_last_error(void **state)
 {
     (void)state;
@@ -306,6 +317,8 @@ static void deadline_ends_the_retries_with_the_last_error(void **state)
     assert_int_equal(notifications_failed_total("serverError"), 1);
 }
 
+/* The only attempt is still open when the flush times out. The count of 2 in the message includes
+ * the retry that was not made. */
 static void deadline_without_error_reports_context_deadline(void **state)
 {
     (void)state;
@@ -341,6 +354,8 @@ static void result_at_deadline_is_logged_but_not_retried(void **state)
                    "at 60000 ms: report failed flush\n");
 }
 
+/* Webhook 1 fails at once. Webhook 0 does not respond, so it is reported as stalled after 15s and
+ * fails at the flush timeout of 60s. The flush ends only then, with both errors. */
 static void flush_error_has_one_line_per_integration(void **state)
 {
     (void)state;
@@ -389,6 +404,8 @@ static void flush_describes_its_latest_failure(void **state)
     }
 }
 
+/* No attempt has the ID 99. The notifier requests no action, and the real attempt stays in
+ * flight. */
 static void result_of_unknown_attempt_is_ignored(void **state)
 {
     (void)state;
@@ -422,6 +439,8 @@ static void stall_timeout_is_peer_timeout_with_default_and_minimum(void **state)
     }
 }
 
+/* An attempt stalls if it has no response for 15s. Two attempts each fail after 16s with the same
+ * error, and the third succeeds. Only the first stall and the first error are reported. */
 static void stall_and_recovery_are_each_reported_once(void **state)
 {
     (void)state;
@@ -460,12 +479,15 @@ static void silenced_alerts_are_omitted_and_flush_succeeds(void **state)
     assert_int_equal(a->mark, ALERT_SUPPRESSED);
     assert_int_equal(b->mark, ALERT_ACTIVE);
 
+    /* A flush of only the silenced alert sends nothing. Both flushes count it as suppressed. */
     FLUSH(a);
     assert_int_equal(fixture.attempts_count, 1);
     assert_int_equal(take_flush_result(), FLUSH_RESULT_OK);
     assert_int_equal(counter_get(&metrics()->suppressed_silence), 2);
 }
 
+/* At position 1, a flush waits one peer timeout (15s) before it sends. The silence is created 5s
+ * into that wait. */
 static void silence_during_peer_wait_prevents_the_notification(void **state)
 {
     (void)state;
@@ -528,6 +550,8 @@ static const char *muted_by(const struct notify_flush *flush)
     return text;
 }
 
+/* An item ALWAYS matches at any time, and NEVER at none. The interval "twice" has two matching
+ * items, so its name is listed twice. */
 static void mute_interval_is_reported_once_per_matching_item(void **state)
 {
     (void)state;
@@ -592,6 +616,8 @@ static void acknowledge_for_ms(const struct alert_slot *alert, int64_t duration_
     store_silence(&spec);
 }
 
+/* The acknowledgement lasts ten repeat intervals. It allows the first notification and suppresses
+ * nine repeats. The tenth repeat is due after it has expired. */
 static void ack_stops_repeats_until_it_expires(void **state)
 {
     (void)state;
@@ -604,13 +630,15 @@ static void ack_stops_repeats_until_it_expires(void **state)
         assert_int_equal(FLUSH_AND_DELIVER(alert), NOTIFY_REASON_NONE);
     }
     assert_int_equal(counter_get(&metrics()->repeats_acknowledged), 9);
-    /* The notification, and one extension of its entry. */
+    /* One record is for the notification, and one extends the lifetime of its entry. */
     assert_int_equal(fixture.log_records, 2);
 
     run_for_ms(REPEAT_INTERVAL_MS);
     assert_int_equal(FLUSH_AND_DELIVER(alert), NOTIFY_REASON_REPEAT);
 }
 
+/* The acknowledged alert ends after five repeat intervals without a repeat. Its notification log
+ * entry must last until then, because a resolution is sent only for a logged firing. */
 static void ack_keeps_the_resolved_notification(void **state)
 {
     (void)state;
@@ -626,6 +654,8 @@ static void ack_keeps_the_resolved_notification(void **state)
     assert_int_equal(FLUSH_AND_DELIVER(alert), NOTIFY_REASON_ALL_RESOLVED);
 }
 
+/* Only A is acknowledged, so B causes a notification when it joins the group, and later a
+ * repeat. */
 static void ack_does_not_hold_back_other_alerts_of_the_group(void **state)
 {
     (void)state;
@@ -662,6 +692,8 @@ static void flush_waits_until_the_cluster_has_settled(void **state)
     assert_int_equal(fixture.attempts_count, 1);
 }
 
+/* Both flushes wait for the cluster to settle. By then the flush of A has timed out, while the
+ * flush of B is only 1 ms old and still succeeds. */
 static void flush_that_times_out_before_settling_stays_failed(void **state)
 {
     (void)state;
@@ -677,9 +709,10 @@ static void flush_that_times_out_before_settling_stays_failed(void **state)
 
     assert_string_equal(fixture.last_error, "context deadline exceeded");
     assert_int_equal(take_flush_result(), FLUSH_RESULT_FAILED);
-    assert_int_equal(take_flush_result(), FLUSH_RESULT_OK); /* That of B. */
+    assert_int_equal(take_flush_result(), FLUSH_RESULT_OK); /* This is the flush of B. */
 }
 
+/* Before it sends, a replica waits one peer timeout (15s) for each member ahead of it. */
 static void peer_wait_grows_with_the_position_up_to_two_minutes(void **state)
 {
     (void)state;
@@ -706,6 +739,8 @@ static void peer_wait_grows_with_the_position_up_to_two_minutes(void **state)
     }
 }
 
+/* A flush waits one peer timeout per position in the cluster. The position changes 1s into the
+ * wait, which must neither lengthen nor shorten it. */
 static void peer_wait_is_that_of_the_position_at_the_start(void **state)
 {
     (void)state;
@@ -745,6 +780,8 @@ static void one_millisecond_peer_timeout_still_allows_attempt(void **state)
     EXPECT_EFFECTS("at 1 ms: start attempt 1\n");
 }
 
+/* At position 1, a flush waits one peer timeout (15s) before it sends. The alert has already been
+ * delivered, so the second flush finishes without the clock advancing. */
 static void flush_with_nothing_to_send_skips_the_peer_wait(void **state)
 {
     (void)state;
@@ -782,6 +819,8 @@ static void resolution_is_sent_even_if_alert_refires_in_peer_wait(void **state)
 
 /* ---- Notifications by peers ---- */
 
+/* At position 1, a flush waits one peer timeout (15s) before it sends. A peer sends the alert 1 ms
+ * before that, so the flush succeeds at once without an attempt. */
 static void entry_from_a_peer_ends_the_wait(void **state)
 {
     (void)state;
@@ -796,6 +835,8 @@ static void entry_from_a_peer_ends_the_wait(void **state)
     assert_int_equal(take_flush_result(), FLUSH_RESULT_OK);
 }
 
+/* One replica delivers A and exports its notification log. A second replica merges that log while
+ * its own flush of A waits for the peer timeout, and then has nothing to send. */
 static void log_of_one_notifier_suppresses_another(void **state)
 {
     (void)state;
@@ -808,7 +849,8 @@ static void log_of_one_notifier_suppresses_another(void **state)
     FLUSH(fire("A"));
 
     nflog_replica(fixture.log)
-        .merge(fixture.log, wall_now(), buf_view(&full_state), SIZE_MAX, NULL, NULL);
+        .merge(fixture.log, wall_now(), buf_view(&full_state), /*records_max=*/SIZE_MAX,
+               /*changed=*/NULL, /*arg=*/NULL);
     run_for_ms(PEER_TIMEOUT_MS);
 
     assert_int_equal(fixture.attempts_count, 0);
@@ -816,6 +858,8 @@ static void log_of_one_notifier_suppresses_another(void **state)
     buf_deinit(&full_state);
 }
 
+/* During the backoff, a notification log entry for the alert appears without waking the notifier.
+ * The retry must find it and send nothing. */
 static void log_is_checked_before_every_retry(void **state)
 {
     (void)state;
@@ -862,6 +906,8 @@ static void open_attempt_is_withdrawn_after_peer_notifies(void **state)
     }
 }
 
+/* A peer sends the alert while this replica's attempt is open, so the attempt is withdrawn. It
+ * never ends, and the stall timer at 15s must not withdraw it again. */
 static void attempt_superseded_by_peer_is_withdrawn_once(void **state)
 {
     (void)state;
@@ -1121,6 +1167,9 @@ static void restored_alert_with_logged_resolution_waits_for_a_renewal(void **sta
         { .generator_url = PROMETHEUS_URL, .logged_at_ms = 20000 },
         { .generator_url = "http://script", .logged_at_ms = 10000 },
     };
+
+    /* The alert is posted at 0s and the replica restarts. The flush at 20s sends nothing, whatever
+     * the alert's source. A renewal proves that it still fires, so it is then sent. */
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         reset_fixture();
         struct alert_slot *alert = renew_old_alert(cases[i].generator_url);
@@ -1278,6 +1327,7 @@ static void delivery_held_until_deadline_fails_without_being_counted(void **stat
     hold_pipeline();
     run_for_ms(PEER_TIMEOUT_MS + FLUSH_TIMEOUT_MS);
 
+    /* The deadline is the peer wait of 15s plus the flush timeout of 60s. */
     EXPECT_EFFECTS("at 75000 ms: report failed flush\n");
     assert_string_equal(fixture.last_error, "context deadline exceeded");
     assert_int_equal(webhook_counter(metrics()->notifications), 0);
@@ -1405,6 +1455,8 @@ static void abandoned_attempt_is_awaited_and_still_logged(void **state)
     assert_int_equal(take_flush_result(), NO_FINISHED_FLUSH);
 }
 
+/* The request from before the reload never gets a response. The new flush of the group waits 4s for
+ * it, then cancels it and starts its own first attempt. */
 static void abandoned_attempt_delays_the_next_by_at_most_4s(void **state)
 {
     (void)state;
@@ -1438,6 +1490,8 @@ static void abandoned_attempt_delays_the_next_only_until_it_stalls(void **state)
     assert_int_equal(fixture.attempts_count, 2);
 }
 
+/* At position 1, a flush waits one peer timeout (15s) before it sends. A reload during that wait
+ * cancels the flush, which sends nothing and returns no result. */
 static void abandoned_flush_that_waits_ends_at_once(void **state)
 {
     (void)state;
@@ -1450,6 +1504,8 @@ static void abandoned_flush_that_waits_ends_at_once(void **state)
     assert_int_equal(take_flush_result(), NO_FINISHED_FLUSH);
 }
 
+/* A reload abandons a flush with two open attempts. Their temporary errors would normally be
+ * retried, but now both count as cancelled notifications. */
 static void failed_abandoned_attempt_is_not_retried(void **state)
 {
     (void)state;
@@ -1465,6 +1521,8 @@ static void failed_abandoned_attempt_is_not_retried(void **state)
     assert_int_equal(notifications_failed_total("contextCanceled"), 2);
 }
 
+/* Both webhooks have a request in flight, which the reload leaves open. The shutdown must request
+ * one cancellation for each. */
 static void shutdown_cancels_every_open_attempt(void **state)
 {
     (void)state;
@@ -1481,6 +1539,8 @@ static void shutdown_cancels_every_open_attempt(void **state)
     assert_int_equal(fixture.cancellations, 2);
 }
 
+/* Three finished flushes wait to be collected. The first, middle or last is abandoned, and a fourth
+ * is added. notifier_done() must return the other three in their original order. */
 static void flushes_finish_in_order_except_abandoned_ones(void **state)
 {
     (void)state;
@@ -1506,6 +1566,8 @@ static void flushes_finish_in_order_except_abandoned_ones(void **state)
     }
 }
 
+/* Three flushes are queued but have not run. The first, middle or last is abandoned, and a fourth
+ * is queued. The remaining three succeed, and no flush keeps a reference to the alert. */
 static void abandoning_queued_flush_leaves_others_running(void **state)
 {
     (void)state;
@@ -1554,6 +1616,8 @@ static void remaining_flush_of_a_group_still_sees_peer_entries(void **state)
     }
 }
 
+/* A reload abandons a flush in each of five stages. No reference, result or timer may remain. Only
+ * the flush in backoff has had an error, so only it counts as a failed notification. */
 static void abandoned_flush_leaves_no_state_at_any_stage(void **state)
 {
     (void)state;
@@ -1584,7 +1648,8 @@ static void abandoned_flush_leaves_no_state_at_any_stage(void **state)
     }
 }
 
-/* The open attempt of the second webhook keeps the abandoned flush alive. */
+/* The open attempt of the second webhook keeps the abandoned flush alive. The first webhook has
+ * failed, and no later event may start its retry. */
 static void abandoned_retry_stays_idle_while_other_webhook_sends(void **state)
 {
     (void)state;
@@ -1636,6 +1701,8 @@ static void only_a_regular_flush_with_deliveries_can_be_detached(void **state)
 
 /* ---- Notification contents ---- */
 
+/* The caller overwrites its labels before the flush runs, which must not affect the notification.
+ * The receiver, the group key and the external URL are the fixture's defaults. */
 static void notification_has_copies_of_the_group_properties(void **state)
 {
     (void)state;
@@ -1658,6 +1725,7 @@ static void notification_has_copies_of_the_group_properties(void **state)
     assert_int_equal(wire_time_cmp(notification->now, wall_now()), 0);
 }
 
+/* Attempt 0 goes to webhook 0, which has send_resolved by default, and attempt 1 to webhook 1. */
 static void resolved_alerts_are_listed_only_with_send_resolved(void **state)
 {
     (void)state;
@@ -1670,6 +1738,8 @@ static void resolved_alerts_are_listed_only_with_send_resolved(void **state)
     assert_int_equal(notification_of_attempt(1)->alerts_count, 1);
 }
 
+/* is_change marks an alert that has begun or resolved since the previous notification. The first
+ * notification of a group marks none. */
 static void update_marks_the_alerts_that_have_changed(void **state)
 {
     (void)state;
@@ -1732,6 +1802,8 @@ static void receiver_data_carries_over_until_the_next_incident(void **state)
     assert_int_equal(notification_of_attempt(3)->data_count, 0);
 }
 
+/* An integration returns data with its success. The notification log stores the data and passes it
+ * to the next notification of the same group. */
 static void receiver_data_of_every_kind_round_trips(void **state)
 {
     (void)state;
@@ -1758,6 +1830,8 @@ static void receiver_data_of_every_kind_round_trips(void **state)
 
 /* ---- mute_action: send_resolved_when_muted. See also mute_action_test.c. ---- */
 
+/* With send_resolved_when_muted, the resolution of B waits until the silenced alert A ends too. The
+ * message ID that the first notification stored must still be available then. */
 static void held_resolution_keeps_receiver_data_for_the_final_one(void **state)
 {
     (void)state;
@@ -1823,6 +1897,8 @@ static void muted_alerts_of_overlapping_notifications_are_all_resolved(void **st
     assert_int_equal(notification_of_attempt(1)->alerts_count, 2);
 }
 
+/* With send_resolved_when_muted, attempt 1 has the resolution of the silenced alert and the new
+ * alert. The silenced alert fires again during the backoff, so the retry has only the new one. */
 static void retry_drops_muted_resolution_of_an_alert_that_refires(void **state)
 {
     (void)state;
@@ -1842,6 +1918,7 @@ static void retry_drops_muted_resolution_of_an_alert_that_refires(void **state)
 
 /* ---- Notices, from which log messages and the history are written ---- */
 
+/* A budget of one alert only starts the flush. Its notice also counts the silenced alert A. */
 static void start_of_flush_is_reported_with_all_its_alerts(void **state)
 {
     (void)state;
@@ -1915,7 +1992,8 @@ static void write_series(void *text, const struct metric_sample *sample)
                sample->histogram ? (double)sample->histogram->buckets[1] : sample->value);
 }
 
-/* `table` is notify_metrics or notify_metrics_named, which have the same length. */
+/* Counts the series whose line "name{label values} value" contains `part`.
+ * `table` is notify_metrics or notify_metrics_named, which have the same length. */
 static size_t count_series_containing(const struct metric_desc *table, const char *part)
 {
     struct metric_registry *registry = metric_registry_new();
@@ -1935,6 +2013,8 @@ static size_t count_series_containing(const struct metric_desc *table, const cha
 /* Three counters, the latency, and a failure counter for each reason. */
 enum { SERIES_PER_INTEGRATION = 4 + SEND_REASONS };
 
+/* The fixture has one receiver. Its two webhooks share one set of series, and every other
+ * integration type has a set too. "} 0" matches the series whose value is zero. */
 static void series_of_all_integration_types_start_at_zero(void **state)
 {
     (void)state;
@@ -1959,6 +2039,8 @@ static void send_one_success_and_one_auth_error(void)
                    .requests = 3, .seconds = 2);
 }
 
+/* One webhook succeeds with one request, and the other fails after three requests and 2s. The
+ * latency line shows only the bucket from 1s to 5s, which has that failure. */
 static void series_count_attempts_and_survive_a_reload(void **state)
 {
     (void)state;
@@ -1977,6 +2059,8 @@ static void series_count_attempts_and_survive_a_reload(void **state)
         assert_int_equal(count_series_containing(notify_metrics, expected[i]), 1);
 }
 
+/* Of the two webhooks of "team", one succeeds with one request, and the other fails after three
+ * requests and 2s. The latency line shows only the bucket from 1s to 5s. */
 static void series_with_receiver_names_restart_at_zero_on_reload(void **state)
 {
     (void)state;
@@ -2042,6 +2126,8 @@ static void flush_marks_inhibited_and_silenced_alerts_as_muted(void **state)
     assert_int_equal(counter_get(&metrics()->suppressed_inhibition), 1);
 }
 
+/* One alert is inhibited, and another matches 17 silences, of which only 16 get an event. The
+ * source of the inhibition is sent, and its notification event lists the other two as muted. */
 static void mute_events_are_recorded_and_notification_lists_them(void **state)
 {
     (void)state;
@@ -2071,6 +2157,7 @@ static void mute_events_are_recorded_and_notification_lists_them(void **state)
     buf_deinit(&events.lines);
 }
 
+/* The fixture has a repeat interval of one hour, and its clock is at Unix time 1767225600.5. */
 static void notification_event_describes_route_and_flush(void **state)
 {
     (void)state;
@@ -2094,6 +2181,8 @@ static void notification_event_describes_route_and_flush(void **state)
 
 /* ---- The budget of a step, which is measured in alerts ---- */
 
+/* The budget limits how many alerts a step processes. The flush is due at once (deadline 0), but
+ * with no budget it has no effects and does not even check its time intervals. */
 static void step_without_budget_does_nothing(void **state)
 {
     (void)state;
@@ -2106,6 +2195,7 @@ static void step_without_budget_does_nothing(void **state)
     assert_string_equal(muted_by(flush), "not checked");
 }
 
+/* Three webhooks each fail once. A step with a work budget of 1 then starts only one retry. */
 static void step_runs_no_more_deliveries_than_budget(void **state)
 {
     (void)state;
@@ -2136,6 +2226,8 @@ static void flush_in_expected_steps(struct alert_slot **alerts, size_t count)
     assert_in_range(steps, full_steps + 1, full_steps + 3);
 }
 
+/* A flush is spread over steps that each visit about 1000 alerts, but sends one notification with
+ * all of them. A second flush of the same alerts in reverse order sends nothing. */
 static void large_group_is_sliced_and_deduplicated_in_any_order(void **state)
 {
     (void)state;
@@ -2258,6 +2350,7 @@ static void reset_frees_effect_strings(void **state)
     notify_out_deinit(&effects); /* A second call is harmless. */
 }
 
+/* The flush is freed while the attempt of the second webhook is still open. */
 static void freed_flush_leaves_no_attempt_or_timer(void **state)
 {
     (void)state;
@@ -2271,7 +2364,8 @@ static void freed_flush_leaves_no_attempt_or_timer(void **state)
     assert_int_equal(notifier_deadline(fixture.notifier).ms, MONO_NEVER.ms);
 }
 
-/* AddressSanitizer detects a violation. */
+/* The notification log calls the notifier for each merged entry. If notifier_free() left that
+ * callback in place, AddressSanitizer would report a use after free. */
 static void log_does_not_call_a_freed_notifier(void **state)
 {
     (void)state;
@@ -2281,6 +2375,8 @@ static void log_does_not_call_a_freed_notifier(void **state)
     merge_entry_of_peer(fire("A"));
 }
 
+/* The last two flushes read the same notification log entry and send nothing, so they must use the
+ * same amount of the notifier's scratch arena. */
 static void scratch_memory_does_not_grow_across_flushes(void **state)
 {
     (void)state;

@@ -179,6 +179,8 @@ static void global_secret_and_its_file_are_mutually_exclusive(void **state)
     }
 }
 
+/* Messages with an app token go to slack_app_url. A token may be combined with slack_api_url only
+ * if both URLs are equal. */
 static void global_slack_token_excludes_a_different_api_url(void **state)
 {
     (void)state;
@@ -197,6 +199,8 @@ static void global_slack_token_excludes_a_different_api_url(void **state)
     assert_true(receiver_defaults_check(&dumped, &err));
 }
 
+/* A secret is configured either as text or as a file. A receiver that sets one of them must inherit
+ * neither from the `global` section. */
 static void receiver_inherits_a_secret_only_without_text_and_file(void **state)
 {
     (void)state;
@@ -220,6 +224,7 @@ static void receiver_inherits_a_secret_only_without_text_and_file(void **state)
     }
 }
 
+/* receiver_one_of() takes the value and the name of each setting. The names appear in the error. */
 static void exactly_one_of_two_settings_is_required(void **state)
 {
     (void)state;
@@ -234,6 +239,8 @@ static void exactly_one_of_two_settings_is_required(void **state)
     assert_string_equal(err.text, "at most one of a & b must be configured");
 }
 
+/* An empty URL is replaced with the global one, and a receiver's own URL is kept. "no URL" is the
+ * error text for the case that both are empty. */
 static void receiver_needs_its_own_or_the_global_url(void **state)
 {
     (void)state;
@@ -249,6 +256,8 @@ static void receiver_needs_its_own_or_the_global_url(void **state)
     assert_str(url, "own");
 }
 
+/* is_zero() tells the configuration printer that a setting is empty. A host or a port alone is
+ * not. */
 static void smtp_smarthost_is_omitted_only_if_empty(void **state)
 {
     (void)state;

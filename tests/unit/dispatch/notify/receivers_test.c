@@ -37,6 +37,7 @@ static struct str environment(const char *name)
     return (struct str){ 0 };
 }
 
+/* Reads a file that the scenario has defined with `write-file`, or else the fixture's /secret. */
 static bool read_file(void *arg, struct str path, struct buf *out, struct err *err)
 {
     struct str text = environment(arena_cstr(scenario_arena(), path));
@@ -50,8 +51,9 @@ static void let_time_pass(void)
     attempt->now = wire_time_add_ms(attempt->now, scenario_ms(scenario_word(1)));
 }
 
-/* `set-annotation-bytes COUNT` replaces the first alert with one that has so long an annotation. */
-static void annotate(void)
+/* `set-annotation-bytes COUNT` replaces the first alert with one whose only annotation has a value
+ * of COUNT bytes. */
+static void set_annotation_bytes(void)
 {
     struct buf text = { 0 };
     buf_fill(&text, 'x', (size_t)scenario_f64(scenario_word(1)));
@@ -97,6 +99,7 @@ static void print_line(struct str text)
 static void print_readable_json(struct str json)
 {
     static const struct str_pair replacements[] = {
+        /* The link to the fixture's group, and the list of its two alerts' fingerprints. */
         { STR_INIT("http://am/notification?group=e1e04eb58afb06c1"), STR_INIT("GROUP-URL") },
         { STR_INIT("55dbe9f10d24a0f6,e0dcfd82e8249379"), STR_INIT("BOTH") },
         { STR_INIT("\\u0026"), STR_INIT("&") },
@@ -116,7 +119,8 @@ static void print_readable_json(struct str json)
         scenario_print("%.*s", STR_ARG(line));
 }
 
-/* Prints a form, with one line per value if it is long. */
+/* Prints a URL or a request body. From 100 bytes on, text that is not JSON is split at each "&", so
+ * that every form field has its own line. */
 static void print_form(struct str text)
 {
     if (text.n < 100 || text.p[0] == '{') {
@@ -230,6 +234,8 @@ static bool read_object(const struct bind_type *type, struct str text, void *obj
            bind_document(&binding, type, doc->root, object, err);
 }
 
+/* Replaces the `global` section with this YAML, and prints any error. A missing http_config gets
+ * the default settings. */
 static void set_global(struct str text)
 {
     struct err err = { 0 };
@@ -245,7 +251,7 @@ static void set_global(struct str text)
 
 /* `set-global YAML [--without-default-urls]` replaces the `global` section. The option clears
  * everything except http_config. */
-static void global(void)
+static void set_global_command(void)
 {
     set_global(scenario_word(1));
     if (scenario_has("without-default-urls"))
@@ -286,7 +292,7 @@ static void load(void)
 }
 
 /* `show-setting TEXT` prints the lines of the loaded settings that contain TEXT. */
-static void show(void)
+static void show_setting(void)
 {
     struct buf text = { 0 };
     struct yaml_emitter *emitter = yaml_emitter_new(&text);
@@ -335,6 +341,8 @@ static void fail_connection(void)
     print_outcome(fail_request(scenario_has("timeout") ? TIMED_OUT : CONNECTION_REFUSED));
 }
 
+/* Starts a scenario with an empty `global` section. The webhook only serves to create the
+ * notification and the attempt; `load` and `send` replace it. */
 static void begin(void)
 {
     fixture.docs_count = fixture.pairs_count = 0;
@@ -356,9 +364,9 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_command commands[] = {
-        { "set-global", global },
+        { "set-global", set_global_command },
         { "load", load },
-        { "show-setting", show },
+        { "show-setting", show_setting },
         { "send", send_first },
         { "send-again", send_again },
         { "respond", respond_command },
@@ -366,7 +374,7 @@ int main(void)
         { "write-file", set_file_or_variable },
         { "set-env", set_file_or_variable },
         { "wait", let_time_pass },
-        { "set-annotation-bytes", annotate },
+        { "set-annotation-bytes", set_annotation_bytes },
         { "or-respond", respond_command },
         { "or-fail-connection", fail_connection },
         { 0 },

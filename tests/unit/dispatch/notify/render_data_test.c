@@ -29,7 +29,9 @@ static struct str render(const char *template)
     return arena_str_take(arena, &out);
 }
 
-/* A link lists up to 20 alerts. Only firing alerts can be acknowledged or silenced. */
+/* A link lists the fingerprints of up to 20 alerts, and names only the group beyond that. Only
+ * firing alerts can be acknowledged or silenced. The first alert is resolved, and raising
+ * alerts_count adds firing ones. */
 static void links_name_the_group_and_a_few_alerts(void **state)
 {
     (void)state;
@@ -60,7 +62,9 @@ static void links_name_the_group_and_a_few_alerts(void **state)
     assert_str(render("{{ .AckURL }}"), "http://am/notification?group=00000000000000ab");
 }
 
-/* As in Alertmanager, .Receiver is escaped for use in a regular expression. */
+/* The fixture groups two firing alerts by alertname: Down{instance="a"} and Down{instance="b"}.
+ * Both have severity="critical" and the summary "it is down". As in Alertmanager, .Receiver is
+ * escaped for use in a regular expression. */
 static void notification_template_data_prints_as_in_go(void **state)
 {
     (void)state;
@@ -121,6 +125,8 @@ static void template_field_lookups_in_a_loop_count_toward_step_limit(void **stat
     buf_deinit(&out);
 }
 
+/* HTML escaping depends on the context: the URL gets entities in text, and percent-encoding in
+ * href. The fixture has two firing alerts. */
 static void html_template_escapes_and_text_template_does_not(void **state)
 {
     (void)state;
@@ -141,7 +147,7 @@ static void html_template_escapes_and_text_template_does_not(void **state)
     buf_deinit(&out);
 }
 
-/* The first two rounds fill the caches. */
+/* The first two rounds fill the caches, so only the allocations of the third are counted. */
 static void default_templates_render_without_heap_allocation(void **state)
 {
     (void)state;
@@ -169,6 +175,7 @@ static void default_templates_render_without_heap_allocation(void **state)
     buf_deinit(&out);
 }
 
+/* The fixture's alerts end at Unix time 1700000500. */
 static void template_data_has_end_time_of_resolved_alerts(void **state)
 {
     (void)state;
@@ -178,6 +185,8 @@ static void template_data_has_end_time_of_resolved_alerts(void **state)
     assert_str(render("{{ .Status }} {{ (index .Alerts 0).EndsAt.Unix }}"), "resolved 1700000500");
 }
 
+/* The methods of a label set put alertname first. `range` uses plain byte order, in which Z comes
+ * first. A missing label prints nothing. */
 static void template_label_sets_have_their_methods(void **state)
 {
     (void)state;
@@ -236,8 +245,9 @@ static void record_failure(void *arg, struct str name, const struct err *error)
     buf_printf(failures, "%.*s: %s\n", STR_ARG(name), error->text);
 }
 
-/* A label whose template fails is reported and omitted. Route labels are the same for all
- * integrations, so their templates see the notification reason as "unknown". */
+/* The template of "bad" uses an unknown field, so that label is reported and omitted. "n" counts
+ * the fixture's two alerts. Route labels are the same for all integrations, so their templates see
+ * the notification reason as "unknown". */
 static void route_label_templates_are_rendered_once(void **state)
 {
     (void)state;
@@ -247,8 +257,8 @@ static void route_label_templates_are_rendered_once(void **state)
                                   { STR_INIT("plain"), STR_INIT("text") } };
     struct buf failures = { 0 };
     notification->route_labels = (struct labels){ raw, ARRAY_LEN(raw) };
-    struct labels labels =
-        render_route_labels(drive.renderer, arena, notification, NULL, record_failure, &failures);
+    struct labels labels = render_route_labels(drive.renderer, arena, notification, /*zone=*/NULL,
+                                               record_failure, &failures);
 
     assert_int_equal(labels.n, 2);
     assert_str(labels_get(labels, STR("n")), "2 unknown");
@@ -257,6 +267,8 @@ static void route_label_templates_are_rendered_once(void **state)
     buf_deinit(&failures);
 }
 
+/* The built-in sample has the status "alertstatus", two group labels with placeholder values, one
+ * firing alert and one resolved alert. Slack's title shows the status and the label values. */
 static void sample_notification_data_renders_default_templates(void **state)
 {
     (void)state;
@@ -285,6 +297,7 @@ static void template_can_call_alerts_firing_in_every_iteration(void **state)
                "2999");
 }
 
+/* The other labels follow in byte order. A null value is empty, and the last duplicate wins. */
 static void alertname_sorts_first_in_template_label_pairs(void **state)
 {
     (void)state;
@@ -316,6 +329,7 @@ static void alertname_sorts_first_in_template_label_pairs(void **state)
                           "{{ if $i }}, {{ end }}{{ .Name }}={{ .Value }}{{ end }}"),
                    cases[i].pairs);
     }
+    /* The labels of the last case keep their order after Remove. */
     assert_str(render("{{ toJson (.RouteLabels.Remove (stringSlice `b`)).SortedPairs }}"),
                "[{\"Name\":\"alertname\",\"Value\":\"n\"},"
                "{\"Name\":\"A\",\"Value\":\"1\"},{\"Name\":\"c\",\"Value\":\"3\"}]");
@@ -337,13 +351,16 @@ static void json_template_data_round_trips_and_later_members_win(void **state)
         const char *json, *template, *output;
     } cases[] = {
         { .json = every_member, .template = "{{ toJson . }}", .output = every_member },
+        /* A later null replaces an earlier list or label set. */
         { .json = "{\"alerts\":[{}],\"alerts\":null,\"groupLabels\":{\"a\":\"1\"},"
                   "\"groupLabels\":null}",
           .template = "{{ toJson .Alerts }} {{ len .Alerts }} {{ toJson .GroupLabels }}",
           .output = "null 0 null" },
+        /* A missing or null time is the zero time. */
         { .json = "{\"alerts\":[{\"endsAt\":null}]}",
           .template = "{{ range .Alerts }}{{ .StartsAt.IsZero }} {{ .EndsAt.IsZero }}{{ end }}",
           .output = "true true" },
+        /* Missing strings are empty. */
         { .json = "{}",
           .template = "{{ .Receiver }}{{ .Status }}{{ .NotificationReason }}",
           .output = "" },
@@ -412,6 +429,7 @@ static void template_data_of_empty_group_has_empty_sets_not_nil(void **state)
     assert_true(labels.v != NULL);
     assert_int_equal(labels.n, 0);
 
+    /* For comparison, a route label is rendered for the fixture's group of two alerts. */
     notification->route_labels =
         (struct labels){ &(struct label){ STR("l"), STR("{{ len .Alerts }}") }, 1 };
     assert_str(
@@ -420,6 +438,7 @@ static void template_data_of_empty_group_has_empty_sets_not_nil(void **state)
         "2");
 }
 
+/* The list has 100001 nulls, each of which counts as an alert. */
 static void json_template_data_is_limited_to_100000_alerts(void **state)
 {
     (void)state;

@@ -21,6 +21,8 @@ static int setup(void **state)
     return 0;
 }
 
+/* Each limit is applied once in characters and once in bytes. It includes the ellipsis, which takes
+ * three bytes. Truncation replaces invalid UTF-8 with U+FFFD. */
 static void notification_text_is_truncated_at_character_boundary(void **state)
 {
     (void)state;
@@ -52,6 +54,7 @@ static void notification_text_is_truncated_at_character_boundary(void **state)
         assert_str(send_cut_bytes(arena, str_c(cases[i].text), cases[i].limit), cases[i].by_bytes);
     }
 
+    /* A NUL byte does not end the text. */
     assert_true(str_eq(send_cut_runes(attempt, STR("a\0bcdef"), 4, "text"), STR("a\0b…")));
     assert_true(str_eq(send_cut_bytes(arena, STR("a\0bcdef"), 6), STR("a\0b…")));
 }
@@ -63,6 +66,8 @@ static void receiver_urls_join_with_one_slash(void **state)
     assert_str(send_url_join(arena, STR("http://x/"), STR("y")), "http://x/y");
     assert_str(send_url_join(arena, STR("http://x//"), STR("//y/")), "http://x/y/");
     assert_str(send_url_join(arena, STR_EMPTY, STR_EMPTY), "/");
+
+    /* The query of the base URL moves to the end, and its fragment is dropped. */
     assert_str(send_url_join(arena, STR("http://x/a/?k=1#f"), STR("y")), "http://x/a/y?k=1");
     assert_str(send_url_join(arena, STR("http://x?k=1"), STR("y?l=2")), "http://x/y?l=2&k=1");
 }
@@ -122,6 +127,7 @@ static void receiver_http_status_maps_to_outcome_and_reason(void **state)
     }
 }
 
+/* The error mentions a timeout only if the integration has configured one. */
 static void notification_transport_error_is_retried(void **state)
 {
     (void)state;
@@ -130,9 +136,11 @@ static void notification_transport_error_is_retried(void **state)
 
     err_set(&response.err, ERR_IO, "refused");
 
-    assert_int_equal(send_transport_failed(&response, &why, NULL, 0), SEND_RETRY);
+    assert_int_equal(send_transport_failed(&response, &why, /*what=*/NULL, /*timeout_ns=*/0),
+                     SEND_RETRY);
     assert_string_equal(why.err.text, "refused");
-    assert_int_equal(send_transport_failed(&response, &why, "webhook", 1500000000), SEND_RETRY);
+    assert_int_equal(send_transport_failed(&response, &why, "webhook", /*timeout_ns=*/1500000000),
+                     SEND_RETRY);
     assert_string_equal(why.err.text, "refused: configured webhook timeout reached (1.5s)");
 }
 
@@ -147,6 +155,8 @@ static struct str cached_token(struct str key, struct wire_time now)
     return send_cache_get(attempt->cache, key, now, /*max_age_ms=*/1000);
 }
 
+/* cached_token() accepts an age of up to one second, and returns "" for an older or missing
+ * token. */
 static void cached_token_expires(void **state)
 {
     (void)state;
@@ -188,6 +198,7 @@ static void full_cache_evicts_the_token_that_was_stored_first(void **state)
     assert_str(cached_token(STR("another"), at_s(0)), "new");
 }
 
+/* Every cache function accepts NULL, which acts as a cache that stores nothing. */
 static void attempt_may_have_no_cache(void **state)
 {
     (void)state;
@@ -215,6 +226,8 @@ static struct str render_payload(const char *yaml)
     return ok ? json : arena_str(arena, err_text(&err));
 }
 
+/* Each string of a payload is rendered as a template, and each resulting value is parsed as YAML.
+ * The fixture has two firing alerts and the group label alertname="Down". */
 static void custom_webhook_payloads_are_rendered_and_decoded(void **state)
 {
     (void)state;
@@ -237,6 +250,8 @@ static void custom_webhook_payloads_are_rendered_and_decoded(void **state)
 
     /* This is valid JSON but invalid YAML. */
     assert_str(render_payload("t: '[\"a\\/b\"]'\n"), "{\"t\":\"[\\\"a\\\\/b\\\"]\"}");
+
+    /* Empty text becomes null, the largest 64-bit integer stays exact, and dates stay strings. */
     assert_str(render_payload(""), "null");
     assert_str(render_payload("[18446744073709551615, -1, '', 2001-02-03, '{{ \"2001-02-03\" }}']"),
                "[18446744073709551615,-1,null,\"2001-02-03\",\"2001-02-03\"]");
@@ -248,6 +263,8 @@ static void custom_webhook_payloads_are_rendered_and_decoded(void **state)
     /* The output of a template is not rendered again. */
     assert_str(render_payload("'{{ `{\"{{ 1 }}\": [\"{{ 2 }}\"]}` }}'"),
                "{\"{{ 1 }}\":[\"{{ 2 }}\"]}");
+
+    /* A mapping with a list as its key stays a string. */
     assert_str(render_payload("'a: {[b]: c}'"), "\"a: {[b]: c}\"");
 }
 
@@ -267,7 +284,8 @@ static void first_notification_template_error_is_reported(void **state)
                                       "evaluate field Nope in the notification");
 }
 
-/* All fields of a notification share SEND_TEXT_BYTES_MAX (16 MiB) of template output. */
+/* All fields of a notification share SEND_TEXT_BYTES_MAX (16 MiB) of template output. The fixture
+ * has two firing alerts, with the instance labels "a" and "b". */
 static void oversized_notification_is_rendered_with_fewer_alerts(void **state)
 {
     (void)state;
@@ -286,6 +304,7 @@ static void oversized_notification_is_rendered_with_fewer_alerts(void **state)
     assert_str(send_text(&render, STR("{{ len .Alerts }} {{ .Status }}")), "2 firing");
     assert_false(render.failed);
 
+    /* An intermediate value of 1 MB does not count towards the limit, but 1 MB of output does. */
     /* Only the output counts. */
     assert_str(send_text(&render, STR("{{ printf `%1000000d` 0 | len }}")), "1000000");
     send_text(&render, STR("{{ printf `%1000000d` 0 }}"));
@@ -370,6 +389,8 @@ static void shortened_notification_keeps_firing_alert_after_resolved(void **stat
     assert_str(str_trim(text), "1 6");
 }
 
+/* The attempt's route labels have been rendered already, so "{{ 1 }}" must stay literal text. Like
+ * any other output, it is subtracted from the remaining byte limit. */
 static void route_label_templates_are_not_rendered_twice(void **state)
 {
     (void)state;
@@ -383,6 +404,7 @@ static void route_label_templates_are_not_rendered_twice(void **state)
                      SEND_TEXT_BYTES_MAX - strlen("{{ 1 }} {{ 1 }}") - strlen("a"));
 }
 
+/* The response body consists of 500 spaces. */
 static void error_quotes_400_bytes_of_an_unreadable_response(void **state)
 {
     (void)state;
@@ -420,6 +442,8 @@ static void attempt_keeps_its_first_template_error_and_field(void **state)
     assert_str(attempt->template_error, "first");
 }
 
+/* The cases are an unknown field in a key, the same in a nested value, and YAML's infinity, which
+ * JSON cannot represent. */
 static void custom_payload_fails_at_first_failing_template(void **state)
 {
     (void)state;

@@ -37,6 +37,8 @@ static void encoded_status_matches_the_format(void **state)
     buf_deinit(&message);
 }
 
+/* The message lists the larger key first. The absent key 7 differs from LARGE_KEY only in the
+ * highest bit. */
 static void decoded_status_finds_items_that_were_not_sorted(void **state)
 {
     (void)state;
@@ -53,6 +55,8 @@ static void decoded_status_finds_items_that_were_not_sorted(void **state)
     assert_null(sender_status_find(&status, 7));
 }
 
+/* Decodes every prefix of a valid header that is followed by zeros. An item has an 8-byte key and a
+ * state byte. */
 static void message_must_have_at_most_100_whole_items(void **state)
 {
     (void)state;
@@ -86,6 +90,8 @@ static void negative_clock_is_rejected(void **state)
     struct sender_status status;
 
     assert_false(sender_status_decode(STR(FLAG_READY CLOCK_NEGATIVE NAME_XY), &status));
+
+    /* A clock of 0 is valid. */
     assert_true(sender_status_decode(STR(FLAG_READY "\0\0\0\0\0\0\0\0" NAME_XY), &status));
 }
 

@@ -68,6 +68,8 @@ static void successful_test_shows_the_exchange_without_its_secret_url(void **sta
                "\"status\":200,\"response\":\"thanks\"}]}");
 }
 
+/* The channel renders as the number of the fixture's alerts, which is 2. The blank pretext is
+ * omitted. A preview sends nothing, so it has no HTTP status. */
 static void rendered_fields_are_listed_by_path_unless_blank(void **state)
 {
     (void)state;
@@ -89,6 +91,8 @@ static void rendered_fields_are_listed_by_path_unless_blank(void **state)
     assert_lacks(json, "\"status\":");
 }
 
+/* The API key K3Y is part of VictorOps's URL. The test also puts it into a message field and into
+ * the error response. */
 static void secret_is_redacted_in_url_body_fields_response_and_error(void **state)
 {
     (void)state;
@@ -103,6 +107,8 @@ static void secret_is_redacted_in_url_body_fields_response_and_error(void **stat
     assert_lacks(report_json(), "K3Y");
 }
 
+/* Each response echoes a secret, which the reported error must hide. The simulated file /secret
+ * contains "from file", and the fixture has two alerts. */
 static void secrets_of_files_templates_and_http_config_are_redacted(void **state)
 {
     (void)state;
@@ -150,6 +156,8 @@ static void secret_is_redacted_in_url_and_json_encodings(void **state)
     }
 }
 
+/* The response quotes ten characters each of the secret URL's user, password, path and query, and
+ * of another registered secret. */
 static void response_may_quote_the_host_but_no_fragment_of_a_secret(void **state)
 {
     (void)state;
@@ -165,7 +173,8 @@ static void response_may_quote_the_host_but_no_fragment_of_a_secret(void **state
         "hooks.example: user <secret> and <secret>, route <secret> with <secret>, token <secret>");
 }
 
-/* WeChat's first response has a token for the second request. */
+/* WeChat's first response has an access token for the second request. The report omits that
+ * response even if it is malformed, and keeps the second one. */
 static void response_that_may_hold_a_token_is_discarded(void **state)
 {
     (void)state;
@@ -197,6 +206,8 @@ static void preview_uses_placeholders_and_redacts_nothing(void **state)
     assert_contains(report.exchanges[0].body, "\"summary\":\"K3Y\"");
 }
 
+/* A preview must not reveal the content of a file. The placeholder must still be valid for its
+ * setting: a URL for url_file, and a number for chat_id_file. */
 static void preview_replaces_files_with_values_of_the_right_kind(void **state)
 {
     (void)state;
@@ -207,6 +218,8 @@ static void preview_replaces_files_with_values_of_the_right_kind(void **state)
     assert_contains(request.body, "\"chat_id\":\"0\"");
 }
 
+/* No AWS keys are configured. The first request must nevertheless be the Publish call, instead of a
+ * request for credentials. */
 static void preview_of_sns_requests_no_credentials(void **state)
 {
     (void)state;
@@ -238,6 +251,8 @@ static void email_that_cannot_be_rendered_is_an_error(void **state)
     assert_false(test_report_request(&report, &request, &failure.err));
 }
 
+/* The template uses an unknown field whose name equals the token, so its error contains the
+ * secret. */
 static void template_error_names_its_field_and_is_redacted(void **state)
 {
     (void)state;
@@ -249,6 +264,7 @@ static void template_error_names_its_field_and_is_redacted(void **state)
     assert_contains(report.template_error, "field <secret>");
 }
 
+/* The response is one byte too long and ends in "ab", so an ellipsis replaces the "b". */
 static void text_is_truncated_beyond_64_kib(void **state)
 {
     (void)state;

@@ -38,8 +38,8 @@ static void join_cluster(enum member_kind first, enum member_kind second, enum m
     run_pending_work();
 }
 
-/* The states from SENDER_QUEUE on describe the webhook, and the others one group's delivery to
- * it. */
+/* Returns the key under which a status message lists this state. The states from SENDER_QUEUE on
+ * describe the webhook, and the others one group's delivery to it. */
 static uint64_t item_key(enum sender_state state)
 {
     return sender_key(state >= SENDER_QUEUE ? STR(":team/webhook/0") : LOG_KEY);
@@ -87,6 +87,8 @@ static void first_two_attempts_fail(void)
 
 /* ---- The status message ---- */
 
+/* Only tocsin peers read status messages. The first is sent on joining, and 59 more follow within
+ * 9.9s at intervals of 166 ms. The count stops rising when the tocsin peer is gone. */
 static void status_is_sent_six_times_a_second_if_a_peer_reads_it(void **state)
 {
     (void)state;
@@ -130,6 +132,8 @@ static void first_attempt_of_first_member_waits_for_regular_status(void **state)
     assert_int_equal(fixture.statuses_sent, 1);
 }
 
+/* The status message tells peers how a delivery is going. Attempts 0 and 1 fail. Attempt 2 gets no
+ * response for a peer timeout, which is reported as a failure too, and finally succeeds. */
 static void status_follows_attempts_failures_and_stalls(void **state)
 {
     (void)state;
@@ -201,6 +205,8 @@ static void failure_is_no_longer_reported_once_the_next_flush_waits(void **state
     assert_false(own_status_reports(SENDER_FAILED));
 }
 
+/* A status message holds at most SENDER_ITEMS_MAX items, so two consecutive messages together must
+ * list every failed group. */
 static void failures_beyond_one_status_follow_in_the_next(void **state)
 {
     (void)state;
@@ -303,6 +309,8 @@ static void queued_attempts_do_not_stall_while_others_succeed(void **state)
     assert_false(own_status_reports(SENDER_QUEUE));
 }
 
+/* Each status message carries its sender's clock. A peer that is ahead, or at most 5s behind, does
+ * not count as lagging. */
 static void clock_lag_is_that_of_the_slowest_peer_beyond_5s(void **state)
 {
     (void)state;
@@ -418,6 +426,7 @@ static void third_member_waits_for_the_last_member_that_may_send(void **state)
     }
 }
 
+/* An Alertmanager sends no status messages, so this replica must wait for its whole turn. */
 static void third_member_skips_a_failed_peer_but_not_an_alertmanager(void **state)
 {
     (void)state;
@@ -444,6 +453,8 @@ static void failure_of_a_peer_is_remembered_while_members_are_unchanged(void **s
     assert_int_equal(await_attempt_ms(0), WAIT_PER_MEMBER_MS);
 }
 
+/* The failed second member would be skipped. After the member list has changed, this replica waits
+ * for both earlier members again. */
 static void failure_of_a_peer_is_forgotten_when_members_change(void **state)
 {
     (void)state;
@@ -472,6 +483,8 @@ static void failure_of_a_peer_is_forgotten_after_any_notification(void **state)
     assert_int_equal(await_attempt_ms(0), 2 * WAIT_PER_MEMBER_MS);
 }
 
+/* The first member never sends a status. It is skipped only after this replica has sent six of its
+ * own, which takes five to six intervals. */
 static void new_member_gets_a_failover_timeout_for_its_first_status(void **state)
 {
     (void)state;
@@ -502,6 +515,8 @@ static void suspended_replica_does_not_skip_its_peers(void **state)
     assert_int_equal(counter_get(&metrics()->takeovers), 0);
 }
 
+/* The first member announces an attempt, and then its status messages stop. This replica sends as
+ * soon as it considers that member unresponsive, and announces its own attempt. */
 static void attempt_of_an_unresponsive_peer_is_taken_over(void **state)
 {
     (void)state;
@@ -535,6 +550,8 @@ static void attempt_waits_for_that_of_a_peer_and_for_its_log_entry(void **state)
     assert_int_equal(await_attempt_ms(0), 2000 + FAILOVER_TIMEOUT_MS / 2);
 }
 
+/* When a peer's attempt ends, this replica normally waits for the peer's notification log entry. A
+ * failed attempt writes none, so this replica sends at once. */
 static void no_log_entry_is_awaited_from_a_peer_that_has_failed(void **state)
 {
     (void)state;
@@ -548,6 +565,8 @@ static void no_log_entry_is_awaited_from_a_peer_that_has_failed(void **state)
     assert_int_equal(fixture.attempts_count, 1);
 }
 
+/* This replica waits beyond its peer timeout because the first member is still sending. That
+ * member's notification log entry then completes the flush without a local attempt. */
 static void entry_of_a_sending_peer_ends_the_delivery(void **state)
 {
     (void)state;
@@ -626,6 +645,8 @@ static void replicas_retry_in_evenly_spaced_slots(void **state)
     assert_int_equal(slots_ms[2], (slots_ms[1] + spacing_ms) % FAILOVER_TIMEOUT_MS);
 }
 
+/* After a failure, a replica normally pauses so that a tocsin peer can take over. The only such
+ * peer is not ready, so the retry (attempt 1) is not delayed. */
 static void retry_without_a_ready_peer_waits_only_for_its_backoff(void **state)
 {
     (void)state;
@@ -640,6 +661,8 @@ static void retry_without_a_ready_peer_waits_only_for_its_backoff(void **state)
 
 /* ---- Rule 4: keep the deadline ---- */
 
+/* The first member reports an open attempt forever. This replica's first attempt uses up the 4s
+ * that it may wait beyond the peer timeout, so its retry waits only for the backoff. */
 static void peer_that_never_finishes_delays_all_attempts_by_4s_in_total(void **state)
 {
     (void)state;
@@ -674,6 +697,8 @@ static void slow_error_response_is_retried_without_a_handover(void **state)
                     FIRST_BACKOFF_MAX_MS + FAILOVER_TIMEOUT_MS);
 }
 
+/* A replica waits at most EXTRA_DELAY_MAX_MS (4s) for a peer's attempt. A receiver that responds
+ * within that time is fast enough to let a peer try, so the failure is announced. */
 static void error_response_within_4s_is_reported_to_peers(void **state)
 {
     (void)state;
@@ -715,6 +740,9 @@ static void queue_of_an_earlier_peer_adds_one_peer_timeout(void **state)
     assert_int_equal(await_attempt_ms(0), 2 * PEER_TIMEOUT_MS + EXTRA_DELAY_MAX_MS);
 }
 
+/* SENDER_QUEUE means that the peer has a backlog for this webhook, which makes this replica wait
+ * longer. The normal wait is over when the peer stops reporting it, so the attempt starts at
+ * once. */
 static void end_of_a_peer_queue_ends_the_additional_wait(void **state)
 {
     (void)state;
@@ -728,6 +756,8 @@ static void end_of_a_peer_queue_ends_the_additional_wait(void **state)
     assert_int_equal(fixture.attempts_count, 1);
 }
 
+/* SENDER_QUEUE reports a backlog for this webhook. The third member sends after this replica, which
+ * therefore waits only the normal time for the first member. */
 static void queue_of_a_later_peer_adds_nothing(void **state)
 {
     (void)state;
@@ -778,6 +808,8 @@ static void early_failures_do_not_lengthen_the_later_backoff(void **state)
     assert_int_equal(counter_get(&metrics()->takeovers), 1);
 }
 
+/* The early attempt gets no response. Alertmanager would send after the peer timeout of 15s, and
+ * tocsin may be at most 4s later, so it cancels the attempt at 19s and starts another. */
 static void hanging_early_attempt_is_cancelled_for_the_scheduled_one(void **state)
 {
     (void)state;
@@ -836,6 +868,8 @@ static struct alert_slot *attempt_as_first_member(enum member_kind second, enum 
     return alert;
 }
 
+/* Runs past the flush timeout, at which a pending failure would be counted. Checks that no failure
+ * was counted, and that this replica is not reported as unable to send. */
 static void expect_no_failure_after_the_flush(void)
 {
     run_for_ms(FLUSH_TIMEOUT_MS);
@@ -843,6 +877,8 @@ static void expect_no_failure_after_the_flush(void)
     assert_false(is_reported_failing);
 }
 
+/* The first member repeats a quickly failed attempt at once. Its status still says "sending", so
+ * the peers keep waiting. */
 static void single_error_is_retried_before_a_peer_takes_over(void **state)
 {
     (void)state;
@@ -857,6 +893,8 @@ static void single_error_is_retried_before_a_peer_takes_over(void **state)
     expect_no_failure_after_the_flush();
 }
 
+/* A peer delivers the notification after one local error. It takes two errors in a row to conclude
+ * that this replica cannot send. */
 static void single_error_that_a_peer_covers_is_no_failure(void **state)
 {
     (void)state;
@@ -870,6 +908,9 @@ static void single_error_that_a_peer_covers_is_no_failure(void **state)
     expect_no_failure_after_the_flush();
 }
 
+/* This replica fails twice, and a peer delivers instead. The third member has reported no failure,
+ * so the fault is taken to be local. It is counted when Alertmanager would stop retrying, which is
+ * at the flush timeout. */
 static void covered_failures_count_when_the_flush_would_time_out(void **state)
 {
     (void)state;
@@ -878,7 +919,7 @@ static void covered_failures_count_when_the_flush_would_time_out(void **state)
     peer_reports(SECOND_MEMBER, SENDER_FAILED);
     peer_notifies(alert);
     assert_int_equal(take_flush_result(), FLUSH_RESULT_OK);
-    notifier_configure(fixture.notifier, &fixture.receivers); /* A reload hides nothing. */
+    notifier_configure(fixture.notifier, &fixture.receivers); /* A reload keeps the failure. */
 
     run_for_ms(FLUSH_TIMEOUT_MS - 1);
     assert_int_equal(notifications_failed_total("serverError"), 0);
@@ -886,16 +927,20 @@ static void covered_failures_count_when_the_flush_would_time_out(void **state)
     assert_int_equal(notifications_failed_total("serverError"), 1);
     assert_true(is_reported_failing);
 
+    /* While the replica is reported as failing, a single error is counted at once. */
     struct alert_slot *next = fire("B");
     FLUSH(next);
     attempt_fails_temporarily(2, "status 503");
     peer_notifies(next);
     assert_int_equal(notifications_failed_total("serverError"), 2);
 
+    /* The report expires 15 minutes after the last failure. */
     run_for_ms(15 * MINUTE_MS);
     assert_false(is_reported_failing);
 }
 
+/* A peer delivers after two local errors, which would count as a failure at the flush timeout.
+ * Before then, attempt 2 succeeds for another group and shows that this replica can send. */
 static void own_success_in_time_cancels_a_covered_failure(void **state)
 {
     (void)state;
@@ -909,6 +954,8 @@ static void own_success_in_time_cancels_a_covered_failure(void **state)
     expect_no_failure_after_the_flush();
 }
 
+/* Attempt 0 and its retry, attempt 2, fail before a peer delivers. Attempt 1 has succeeded for
+ * another group during the same flush, which suggests an overloaded receiver and no local fault. */
 static void errors_among_own_successes_are_no_failure(void **state)
 {
     (void)state;
@@ -924,6 +971,8 @@ static void errors_among_own_successes_are_no_failure(void **state)
     expect_no_failure_after_the_flush();
 }
 
+/* A peer delivers while this replica waits for Retry-After. The failure is counted, but status 429
+ * shows that the receiver is reachable, so the replica is not reported as failing. */
 static void covered_rate_limit_is_only_counted(void **state)
 {
     (void)state;
@@ -939,6 +988,8 @@ static void covered_rate_limit_is_only_counted(void **state)
     assert_false(is_reported_failing);
 }
 
+/* This replica takes over from the first member and gets a permanent error. When a peer delivers,
+ * that error is counted immediately, and not again at the flush timeout. */
 static void covered_rejection_of_second_member_counts_at_once(void **state)
 {
     (void)state;
@@ -956,6 +1007,8 @@ static void covered_rejection_of_second_member_counts_at_once(void **state)
     assert_int_equal(notifications_failed_total("clientError"), 1);
 }
 
+/* All three members fail before one delivers, so the receiver was at fault. The permanent error is
+ * counted, but this replica is not reported as failing. */
 static void rejection_that_all_members_see_is_only_counted(void **state)
 {
     (void)state;
@@ -973,7 +1026,8 @@ static void rejection_that_all_members_see_is_only_counted(void **state)
     assert_false(is_reported_failing);
 }
 
-/* The Alertmanager has not had its turn, so the peer that failed has delivered. */
+/* Both tocsin members fail, and the notification is delivered before the Alertmanager's turn. The
+ * peer that failed must have sent it, so the receiver has recovered and the fault was not local. */
 static void short_outage_that_all_senders_see_is_no_failure(void **state)
 {
     (void)state;
@@ -986,6 +1040,8 @@ static void short_outage_that_all_senders_see_is_no_failure(void **state)
     expect_no_failure_after_the_flush();
 }
 
+/* The local attempt gets no response for a peer timeout, and is cancelled when an Alertmanager
+ * delivers. It counts as a timeout, and this replica is reported as unable to send. */
 static void stalled_attempt_that_an_alertmanager_covers_counts(void **state)
 {
     (void)state;
@@ -1000,6 +1056,8 @@ static void stalled_attempt_that_an_alertmanager_covers_counts(void **state)
     assert_true(is_reported_failing);
 }
 
+/* Only this replica gets status 404, and a peer delivers. The replica is reported as unable to send
+ * until its attempt for another group succeeds. */
 static void covered_rejection_is_reported_until_a_success(void **state)
 {
     (void)state;
@@ -1016,6 +1074,8 @@ static void covered_rejection_is_reported_until_a_success(void **state)
     assert_false(is_reported_failing);
 }
 
+/* Two local errors followed by a peer's delivery normally count as a failure. Built-in alerts are
+ * exempt, or the alert about failing notifications would keep itself firing. */
 static void covered_builtin_alert_is_no_failure(void **state)
 {
     (void)state;

@@ -14,6 +14,7 @@
 
 /* ---- Requests and responses ---- */
 
+/* By default, the test server responds with "hello" and the header X-Answer: 42. */
 static void get_returns_status_headers_and_body(void **state)
 {
     (void)state;
@@ -203,7 +204,7 @@ static void freeing_the_client_cancels_open_calls(void **state)
 {
     (void)state;
     const struct call *call = START_GET(server_url("/hang"));
-    loop_run_once(loop, 10);
+    loop_run_once(loop, /*timeout_ms=*/10);
 
     http_client_free(client);
     client = NULL;
@@ -214,6 +215,7 @@ static void freeing_the_client_cancels_open_calls(void **state)
 
 /* ---- Large bodies ---- */
 
+/* The test server answers /large with LARGE_BODY_BYTES times "x". */
 static void body_over_the_limit_is_truncated(void **state)
 {
     (void)state;
@@ -373,7 +375,9 @@ static void same_host_redirect_keeps_credentials(void **state)
     assert_contains(last_request().headers, "X-Key: secret\n");
 }
 
-/* For the client, localhost and 127.0.0.1 are different hosts. */
+/* The redirect leads from 127.0.0.1 to localhost, which the client treats as another host. Basic
+ * auth, the cookie and the secret value of X-Key must be dropped. Its public value is still
+ * sent. */
 static void cross_host_redirect_drops_credentials(void **state)
 {
     (void)state;
@@ -486,6 +490,7 @@ static void configure_oauth2(struct str token_url)
     config.oauth2 = &oauth2;
 }
 
+/* The test server issues "token1", "token2" and so on. All four calls must use one token. */
 static void oauth_token_is_shared_by_concurrent_and_later_calls(void **state)
 {
     (void)state;
@@ -518,6 +523,7 @@ static void changed_oauth_secret_fetches_a_new_token(void **state)
     assert_contains(last_request().headers, "Authorization: Bearer token2\n");
 }
 
+/* This token endpoint accepts the client's credentials only in the form body. */
 static void oauth_falls_back_from_basic_auth_to_form_credentials(void **state)
 {
     (void)state;
@@ -528,6 +534,8 @@ static void oauth_falls_back_from_basic_auth_to_form_credentials(void **state)
     assert_int_equal(tokens_issued(), 1);
 }
 
+/* The token from the first URL must not be reused. The last request that the server sees is the
+ * client's final attempt to get a token, with the credentials in the form. */
 static void call_fails_if_a_new_token_url_rejects_the_credentials(void **state)
 {
     (void)state;
@@ -622,6 +630,7 @@ static void unset_libcurl_proxy_variables(void)
     unsetenv("all_proxy");
 }
 
+/* http_proxy and all_proxy point to a closed port, so the call succeeds only if it ignores them. */
 static void proxy_variables_are_ignored_by_default(void **state)
 {
     (void)state;
@@ -632,6 +641,7 @@ static void proxy_variables_are_ignored_by_default(void **state)
     unset_libcurl_proxy_variables();
 }
 
+/* Both calls fail. Their errors show whether the client tried the proxy or the host itself. */
 static void proxy_from_environment_applies_http_proxy_and_no_proxy(void **state)
 {
     (void)state;
@@ -726,6 +736,7 @@ static void insecure_skip_verify_applies_only_to_calls_that_set_it(void **state)
     assert_false(GET(server_url("/"), .config = &config)->has_response);
 }
 
+/* The server's certificate is valid for 127.0.0.1 and srv.test. */
 static void server_name_is_verified_but_does_not_change_the_host_header(void **state)
 {
     (void)state;
@@ -834,7 +845,7 @@ static void hanging_owners_leave_a_connection_for_another_owner(void **state)
     for (uint64_t owner = 1; owner <= HANGING_OWNERS; owner++) {
         for (size_t i = 0; i < CONNECTIONS_MAX; i++) {
             START_GET(server_url("/hang"), .owner = owner);
-            loop_run_once(loop, 0);
+            loop_run_once(loop, /*timeout_ms=*/0);
         }
     }
 
@@ -884,17 +895,19 @@ static void connection_is_reused_until_the_server_closes_it(void **state)
         expect_served_on(connection, first);
 
         expect_served_on(connection, START_GET(url));
-        loop_run_once(loop, 1);
+        loop_run_once(loop, /*timeout_ms=*/1);
         expect_served_on(connection, START_GET(url));
         assert_false(readable_in(raw_listener, 0)); /* The client has not connected again. */
 
         /* Either the idle loop or the next call notices the close. */
         close(connection);
         for (unsigned i = 0; i < idle_iterations; i++)
-            loop_run_once(loop, 10);
+            loop_run_once(loop, /*timeout_ms=*/10);
     }
 }
 
+/* Some servers send 408 before they close an idle connection. The next call must open a new
+ * connection and get its own response. */
 static void status_408_on_an_idle_connection_is_not_used_as_a_response(void **state)
 {
     (void)state;

@@ -151,6 +151,8 @@ static void connection_close_header_prevents_reuse(void **state)
     assert_int_equal(server.connections_accepted, 2);
 }
 
+/* The first request leaves an open connection. If that closes without a response, the server may
+ * just have dropped it as idle (KEEPALIVE_STALE). On a new connection, the same is a failure. */
 static void close_without_response_is_stale_only_on_a_reused_connection(void **state)
 {
     (void)state;
@@ -165,6 +167,8 @@ static void close_without_response_is_stale_only_on_a_reused_connection(void **s
     assert_string_equal(outcome.err.text, "EOF");
 }
 
+/* The body stalls after 5 of 9 bytes, then the client's callback rejects a body, and finally the
+ * server no longer listens. */
 static void each_of_several_failures_reports_its_own_reason(void **state)
 {
     (void)state;

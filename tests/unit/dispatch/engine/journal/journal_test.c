@@ -215,6 +215,9 @@ static void segments_replay_in_numeric_order(void **state)
     EXPECT_REPLAY("[a][b][c][d][e][f][g][h][i][j][k][l]");
 }
 
+/* A segment is named journal.<n>. These names have a leading zero, no valid number, no dot, or the
+ * number UINT64_MAX. The files must not be replayed, affect the numbering, or be deleted with old
+ * segments. */
 static void only_canonical_names_are_segments(void **state)
 {
     (void)state;
@@ -234,6 +237,8 @@ static void only_canonical_names_are_segments(void **state)
         assert_true(fs_exists(memfs_fs(fixture.disk), str_c(other_files[i])));
 }
 
+/* Cuts a segment of two records at every length, as a crash during a write could. The replay must
+ * keep a complete first record, and remove the rest and count it as lost. */
 static void torn_tail_is_truncated_and_counted(void **state)
 {
     (void)state;
@@ -258,6 +263,8 @@ static void torn_tail_is_truncated_and_counted(void **state)
     buf_deinit(&segment);
 }
 
+/* Flips one bit in each byte of the second record's frame in turn. A damaged length loses the rest
+ * of the segment, and any other damage only that record. */
 static void corrupt_byte_loses_frame_or_rest_of_segment(void **state)
 {
     (void)state;
@@ -325,6 +332,8 @@ static void collect_version(void *arg, struct str path, struct str bytes, unsign
     buf_printf(&fixture.replayed, "(version %u)", version);
 }
 
+/* The first segment is written without a format version, and the second with version 7. During the
+ * replay, collect_version() prints each segment's version before its records. */
 static void segment_reports_its_version_or_else_version_1(void **state)
 {
     (void)state;
@@ -341,6 +350,8 @@ static void segment_reports_its_version_or_else_version_1(void **state)
     EXPECT_REPLAY("(version 1)[old](version 7)[new]");
 }
 
+/* A process writes a record without syncing it. The next process replays the record and so depends
+ * on it, and must make it durable. */
 static void replayed_records_survive_power_failure(void **state)
 {
     (void)state;
@@ -412,6 +423,8 @@ static void batch_reports_the_ticket_of_its_last_record(void **state)
     EXPECT_REPLAY("[a][b][c]");
 }
 
+/* No second batch is handed out while the first is outstanding. The first is then returned without
+ * being written, so its record must be written by the next flush. */
 static void one_batch_is_outstanding_and_is_reissued_if_unwritten(void **state)
 {
     (void)state;
@@ -522,6 +535,8 @@ static void drop_removes_only_the_records_before_the_rotation(void **state)
     assert_true(fs_exists(memfs_fs(fixture.disk), STR("data/silences")));
 }
 
+/* Segments are dropped once a snapshot has their records. A record that is still buffered for such
+ * a segment therefore needs no write. */
 static void appended_record_of_a_dropped_segment_is_not_written(void **state)
 {
     (void)state;
@@ -549,6 +564,8 @@ static void proposed_record_of_a_dropped_segment_is_still_written(void **state)
     EXPECT_REPLAY("[not in the snapshot]");
 }
 
+/* journal_drop() discards the segments below a number. A later call with a lower number must not
+ * cause the buffered record of the dropped segment 0 to be written. */
 static void lower_drop_does_not_revive_segments(void **state)
 {
     (void)state;
@@ -583,6 +600,8 @@ static void full_segment_starts_a_new_one(void **state)
     assert_int_equal(fixture.stats.segments, 2 + 1 + 2);
 }
 
+/* The records "a" and "b" fill segment 1 exactly, so "c" goes to segment 2. journal_rotate()
+ * returns the number of the segment for the next record. */
 static void segment_is_filled_to_its_exact_limit(void **state)
 {
     (void)state;
@@ -604,6 +623,8 @@ static void segment_is_filled_to_its_exact_limit(void **state)
     assert_int_equal(journal_rotate(fixture.journal), 3);
 }
 
+/* A frame has a 9-byte header, so the buffer holds 20 bytes and "a" takes 10. The 11 bytes of "bb"
+ * fit only after a flush. */
 static void full_buffer_rejects_records_until_written(void **state)
 {
     (void)state;
@@ -719,6 +740,8 @@ static void failed_sync_starts_a_new_segment(void **state)
     EXPECT_REPLAY("[before][after]");
 }
 
+/* The first three writes fail, with partial data on the disk. Records that are added between the
+ * retries, to the same segment or the next, must be replayed once and in order. */
 static void failures_across_a_rotation_keep_the_order(void **state)
 {
     (void)state;
@@ -766,6 +789,8 @@ static void externally_modified_segment_is_abandoned(void **state)
     EXPECT_REPLAY("[c]");
 }
 
+/* The first failure moves the journal from segment 0 to segment 1. That segment stays empty through
+ * the further failures, so the final write must still use it. */
 static void repeated_failures_start_only_one_new_segment(void **state)
 {
     (void)state;
@@ -821,6 +846,8 @@ static void proposed_record_is_attempted_once(void **state)
     assert_int_equal(fixture.replayed_types.p[1], PROPOSED_TYPE);
 }
 
+/* Proposed records take effect only once they are written. journal_withdraw() discards the buffered
+ * ones, here for three segments, and keeps ordinary appended records. */
 static void withdraw_covers_all_pending_segments(void **state)
 {
     (void)state;
@@ -840,6 +867,8 @@ static void withdraw_covers_all_pending_segments(void **state)
     EXPECT_REPLAY("[kept]");
 }
 
+/* Has the signature of a memfs_on_sync() callback, so that a batch can be cancelled during its
+ * sync. */
 static void cancel_batch(void *batch)
 {
     assert_true(journal_cancel(batch));
@@ -912,6 +941,8 @@ static void requeue_two_records(void)
     assert_false(write_batch(&batch, WITH_SYNC));
 }
 
+/* After a cancelled write, "a" and "b" are in the buffer. The segment is one byte too small for
+ * three records, so "c" starts a second one. */
 static void requeued_records_count_towards_the_segment_limit(void **state)
 {
     (void)state;
@@ -926,6 +957,9 @@ static void requeued_records_count_towards_the_segment_limit(void **state)
     assert_int_equal(fixture.stats.segments, 2);
 }
 
+/* After a cancelled write, "a" and the proposed record "b" are in the buffer, and another proposed
+ * record has been discarded. The segment holds exactly three records, so "c" fits only if the
+ * discarded one no longer counts. */
 static void discarded_proposal_frees_its_room_in_the_segment(void **state)
 {
     (void)state;
@@ -961,6 +995,8 @@ static bool propose_to_reserve(const char *payload)
     return batch.reserved;
 }
 
+/* The reserve is a preallocated file for writes on a full disk. If it is deleted, it is created
+ * again when old segments are dropped after a snapshot. */
 static void reserve_is_allocated_at_open_and_again_by_a_drop(void **state)
 {
     (void)state;
@@ -990,6 +1026,8 @@ static void reserve_accepts_records_of_its_type_until_it_is_full(void **state)
     EXPECT_REPLAY("[a][b]");
 }
 
+/* On a full disk, a record for segment 0 goes to the preallocated reserve file. journal_drop()
+ * discards the segments below its argument, so only the second call erases the record. */
 static void reserve_is_emptied_when_its_segment_is_dropped(void **state)
 {
     (void)state;
@@ -1005,6 +1043,8 @@ static void reserve_is_emptied_when_its_segment_is_dropped(void **state)
     assert_int_equal(fixture.stats.lost_bytes, 0);
 }
 
+/* On a full disk, records go to the preallocated reserve file. A record that is cancelled during
+ * the write belongs to a failed request, and must not be replayed. */
 static void cancelled_record_is_erased_from_the_reserve(void **state)
 {
     (void)state;
@@ -1031,6 +1071,9 @@ static void record_whose_sync_failed_is_erased_from_the_reserve(void **state)
     EXPECT_REPLAY("");
 }
 
+/* Simulates a partial write by putting four stray bytes after the only record of the reserve, the
+ * preallocated file for a full disk. `reserve` points into fixture.file, so it includes the
+ * change. */
 static void torn_record_in_the_reserve_is_counted_and_erased(void **state)
 {
     (void)state;
@@ -1205,6 +1248,8 @@ static bool replays_all_synced_records(struct progress progress)
     return previous >= progress.last_synced || progress.last_synced <= progress.last_in_snapshot;
 }
 
+/* For each of eight random workloads, the disk stops after 1, 2, 3, ... operations and loses power.
+ * Every record that was synced and is not in a snapshot must be replayed. */
 static void synced_records_survive_a_crash_at_every_operation(void **state)
 {
     (void)state;
@@ -1303,6 +1348,7 @@ static bool spy_list(struct fs *fs, struct str path, struct buf *out, struct err
     return record_call("list", err) && spy.real.list(fs, path, out, err);
 }
 
+/* Wraps the file system's functions, for EXPECT_FS_CALLS() and fail_next_call(). */
 static void spy_on_file_system(void)
 {
     struct fs *fs = memfs_fs(fixture.disk);
@@ -1375,6 +1421,8 @@ static void only_unsynced_data_is_synced(void **state)
     EXPECT_REPLAY_STATS(.segments = 1, .records = 3, .lost_bytes = 0);
 }
 
+/* After the rotation, "sync, sync_dir" makes journal.0 and its name durable before journal.1
+ * exists. Reopening lists the directory, and opens, maps and syncs each of the two segments. */
 static void old_segment_is_synced_before_the_next_is_created(void **state)
 {
     (void)state;
@@ -1395,6 +1443,8 @@ static void old_segment_is_synced_before_the_next_is_created(void **state)
     EXPECT_REPLAY_STATS(.segments = 2, .records = 2, .lost_bytes = 0);
 }
 
+/* An earlier process may have left unsynced file names, so a new journal syncs the directory even
+ * without records. The first write then needs no sync_dir before it creates its segment. */
 static void first_sync_covers_the_directory(void **state)
 {
     (void)state;
@@ -1407,6 +1457,8 @@ static void first_sync_covers_the_directory(void **state)
     EXPECT_FS_CALLS("create journal.0, write, sync, sync_dir");
 }
 
+/* Each append_and_write() adds one record. The first stays buffered when its segment cannot be
+ * created, so the second call writes both. */
 static void failed_creation_of_a_segment_is_retried(void **state)
 {
     (void)state;
@@ -1445,6 +1497,8 @@ static void failed_write_is_truncated_and_retried(void **state)
     EXPECT_REPLAY_STATS(.segments = 1, .records = 2, .lost_bytes = 0);
 }
 
+/* A failed write may leave a partial record, which must be truncated before anything follows it.
+ * The second write includes the failed record, so two records are replayed. */
 static void failed_truncation_is_repeated_before_the_next_write(void **state)
 {
     (void)state;
@@ -1464,6 +1518,8 @@ static void failed_truncation_is_repeated_before_the_next_write(void **state)
     EXPECT_REPLAY_STATS(.segments = 1, .records = 2, .lost_bytes = 0);
 }
 
+/* A failed write may leave a partial record, which would hide later ones from a replay. Its
+ * truncation fails twice. The third attempt succeeds and writes the records of all three calls. */
 static void nothing_is_written_while_truncation_fails(void **state)
 {
     (void)state;
@@ -1534,6 +1590,8 @@ static void failed_sync_of_a_new_segments_name_fails_the_batch(void **state)
     EXPECT_REPLAY_STATS(.segments = 1, .records = 0, .lost_bytes = 0);
 }
 
+/* A new journal syncs the directory before it creates a segment. If that fails, the record stays
+ * buffered, and the next call starts over and writes both records. */
 static void failed_first_directory_sync_is_retried(void **state)
 {
     (void)state;
@@ -1602,6 +1660,8 @@ static void failed_periodic_sync_abandons_the_segment(void **state)
     EXPECT_REPLAY_STATS(.segments = 2, .records = 3, .lost_bytes = 0);
 }
 
+/* After the rotation, the sync of journal.0 fails. The write to journal.1 must still succeed. There
+ * is no power failure, so both records are replayed. */
 static void failed_sync_of_the_old_segment_does_not_block_the_new(void **state)
 {
     (void)state;
@@ -1671,6 +1731,8 @@ static void failed_removal_is_repeated_by_the_next_drop(void **state)
     EXPECT_REPLAY_STATS(.segments = 0, .records = 0, .lost_bytes = 0);
 }
 
+/* The only segment is deleted before it was synced, as after a snapshot. No file is left to sync,
+ * only the directory. */
 static void sync_after_a_drop_covers_only_the_directory(void **state)
 {
     (void)state;
@@ -1690,6 +1752,8 @@ static void sync_after_a_drop_covers_only_the_directory(void **state)
     EXPECT_REPLAY_STATS(.segments = 0, .records = 0, .lost_bytes = 0);
 }
 
+/* Another program replaces the 10-byte segment with 7 bytes. The next batch fails without writing
+ * anything, and its retry uses a new segment. */
 static void shortened_segment_is_detected_before_the_write(void **state)
 {
     (void)state;

@@ -38,6 +38,8 @@ static void configure_sns(const char *yaml)
     "\"Extra\":{\"a\":1},"                                                                         \
     "\"Expiration\":\"2023-11-15T00:00:00Z\"}"
 
+/* Checks that the pending request goes to SNS and is signed with this access key ID and session
+ * token. The signature's scope has the fixture's date and the region "r". */
 static void assert_publishes_with(const char *key, const char *token)
 {
     char credential[64];
@@ -47,6 +49,8 @@ static void assert_publishes_with(const char *key, const char *token)
     assert_str(request_header("X-Amz-Security-Token"), token);
 }
 
+/* The environment has both keys and a container endpoint. The first request already publishes with
+ * those keys, so no credentials are fetched. */
 static void aws_environment_keys_override_instance_metadata(void **state)
 {
     (void)state;
@@ -58,6 +62,8 @@ static void aws_environment_keys_override_instance_metadata(void **state)
     assert_publishes_with("env-key", "env-token");
 }
 
+/* IMDSv2 takes three requests: for a session token, for the role name, and for the credentials of
+ * that role. The credentials in the response expire at 2023-11-15T00:00:00Z. */
 static void aws_instance_metadata_uses_token_and_caches_keys(void **state)
 {
     (void)state;
@@ -69,23 +75,29 @@ static void aws_instance_metadata_uses_token_and_caches_keys(void **state)
     assert_str(request.url, "http://imds:8/latest/api/token");
     assert_str(request_header("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), "21600");
     assert_null(request.http); /* The receiver's proxy and authorization are not used. */
+
     assert_int_equal(respond(200, "TOKEN"), SEND_REQUEST);
     assert_str(request.url, "http://imds:8/latest/meta-data/iam/security-credentials/");
     assert_str(request_header("X-Aws-Ec2-Metadata-Token"), "TOKEN");
+
     assert_int_equal(respond(200, "the-role\nanother\n"), SEND_REQUEST);
     assert_str(request.url, "http://imds:8/latest/meta-data/iam/security-credentials/the-role");
+
     assert_int_equal(respond(200, INSTANCE_CREDENTIALS_JSON), SEND_REQUEST);
     assert_publishes_with("instance-key", "instance-token");
     assert_int_equal(respond(200, ""), SEND_DONE);
 
+    /* The next attempt publishes with the cached credentials. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_publishes_with("instance-key", "instance-token");
 
-    attempt->now.s = 1700006100; /*  Five minutes before they expire. */
+    /* Five minutes before the credentials expire, an attempt requests a new token. */
+    attempt->now.s = 1700006100;
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_str(request.method, "PUT");
 }
 
+/* The request for an IMDSv2 token times out, so the role is requested without a token. */
 static void aws_instance_without_tokens_falls_back_to_imdsv1(void **state)
 {
     (void)state;
@@ -95,11 +107,13 @@ static void aws_instance_without_tokens_falls_back_to_imdsv1(void **state)
     assert_int_equal(fail_request(TIMED_OUT), SEND_REQUEST);
     assert_str(request.url, "http://169.254.169.254/latest/meta-data/iam/security-credentials/");
     assert_str(request_header("X-Aws-Ec2-Metadata-Token"), "");
+
     assert_int_equal(respond(404, ""), SEND_RETRY);
     assert_string_equal(failure.err.text,
                         "could not get SigV4 credentials: no EC2 IMDS role found: status 404");
 }
 
+/* The request for an IMDSv2 token gets status 404, and no request without a token follows. */
 static void aws_fallback_to_imdsv1_can_be_disabled(void **state)
 {
     (void)state;
@@ -133,6 +147,8 @@ static void aws_relative_container_uri_uses_the_link_local_host(void **state)
     assert_str(request.url, "http://169.254.170.2/v2/x");
 }
 
+/* The credentials endpoint returns status 500, truncated JSON and an error document, each of which
+ * is a temporary failure. The fourth attempt gets credentials and publishes. */
 static void aws_container_endpoint_gets_its_token_and_is_retried(void **state)
 {
     (void)state;
@@ -207,10 +223,12 @@ static void aws_web_identity_yields_credentials_then_assumes_role(void **state)
 
     /* There are no credentials to sign with yet. */
     assert_str(request_header("Authorization"), "");
+
     assert_int_equal(respond(200, response), SEND_REQUEST);
     assert_contains(request.body, "Action=AssumeRole&RoleArn=arn%3Aon-top&");
     assert_contains(request_header("Authorization"),
                     "Credential=web-key/20231114/r/sts/aws4_request");
+
     assert_int_equal(respond(200,
                              "<AccessKeyId>role-key</AccessKeyId><SecretAccessKey>role-secret</"
                              "SecretAccessKey><SessionToken>role-token</SessionToken>"),

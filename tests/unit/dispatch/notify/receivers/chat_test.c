@@ -10,6 +10,8 @@
 
 /* ---- slack ---- */
 
+/* respond() sends text/plain, for which only the body "ok" is a success. A JSON body has an "ok"
+ * field. An error that Slack reports is permanent; invalid JSON and status 500 are retried. */
 static void slack_response_is_parsed_by_content_type(void **state)
 {
     (void)state;
@@ -67,6 +69,7 @@ static void slack_updates_the_first_message(void **state)
                               "channel: '#c'\n"
                               "update_message: true\n");
 
+    /* The first notification posts a message, and stores its timestamp and channel ID. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_str(request.url, "https://slack.com/api/chat.postMessage");
     assert_int_equal(
@@ -75,11 +78,13 @@ static void slack_updates_the_first_message(void **state)
     assert_str(send_data_get(attempt, STR("threadTs")), "1.2");
     assert_str(send_data_get(attempt, STR("channelId")), "C1");
 
+    /* A repeat edits that message. */
     notification->reason = NOTIFY_REASON_REPEAT;
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_str(request.url, "https://slack.com/api/chat.update");
     assert_contains(request.body, "{\"channel\":\"C1\",\"ts\":\"1.2\",");
 
+    /* The first notification of the next incident posts a new message. */
     notification->reason = NOTIFY_REASON_FIRST;
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_str(request.url, "https://slack.com/api/chat.postMessage");
@@ -97,12 +102,14 @@ static void slack_title_is_truncated_to_1024_characters(void **state)
     for (size_t i = 0; i < request.body.n; i++)
         kept += str_starts(str_from(request.body, i), STR("é"));
 
+    /* The ellipsis is the 1024th character. */
     assert_int_equal(kept, 1024 - 1);
     assert_contains(request.body, "é…\"");
 }
 
 /* ---- other chat services ---- */
 
+/* The priority is converted to lower case. persistent_notifications is sent only for "urgent". */
 static void mattermost_priority_is_normalized(void **state)
 {
     (void)state;
@@ -118,6 +125,7 @@ static void mattermost_priority_is_normalized(void **state)
                     "\"requested_ack\":true}}");
 }
 
+/* requested_ack is not sent with the standard priority. */
 static void mattermost_unknown_priority_becomes_standard(void **state)
 {
     (void)state;
@@ -142,6 +150,8 @@ static void mattermost_with_attachments_has_top_level_text(void **state)
                              "\"value\":\"b\",\"short\":false}]}]}\n");
 }
 
+/* Despite status 200, "success":false is a permanent failure, and a body that is not JSON is
+ * retried. */
 static void rocketchat_response_must_report_success(void **state)
 {
     (void)state;
@@ -160,6 +170,7 @@ static void rocketchat_response_must_report_success(void **state)
     assert_int_equal(respond(200, "?"), SEND_RETRY);
 }
 
+/* The simulated file /secret contains " from file \n". The value is trimmed. */
 static void rocketchat_token_files_are_read_with_the_configuration(void **state)
 {
     (void)state;
@@ -195,6 +206,8 @@ static void receiver_secret_load_error_names_its_field(void **state)
     arena_deinit(&memory);
 }
 
+/* The HTTP status is ignored. "ok":true is a success even with status 400, error_code gives the
+ * reason of a failure, and retry_after (in seconds) marks a rate limit. */
 static void telegram_outcome_depends_on_response_body(void **state)
 {
     (void)state;
@@ -235,6 +248,7 @@ static void telegram_missing_token_file_is_retried(void **state)
                         "could not read /none: open /none: no such file or directory");
 }
 
+/* The simulated file /secret contains " from file \n". That is not a numeric chat ID. */
 static void telegram_invalid_chat_id_file_is_retried(void **state)
 {
     (void)state;
@@ -245,6 +259,8 @@ static void telegram_invalid_chat_id_file_is_retried(void **state)
     assert_contains(err_text(&failure.err), "could not parse chat_id from /secret: ");
 }
 
+/* HTML is the default parse mode. Above the limit of 4096 characters, an error text is sent in
+ * place of the message. */
 static void telegram_replaces_html_that_is_too_long(void **state)
 {
     (void)state;
@@ -287,6 +303,8 @@ static void discord_omits_invalid_avatar_url(void **state)
                              "\"color\":3066993}],\"username\":\"u\"}\n");
 }
 
+/* The message of 8000 bytes is cut to Webex's limit. The field .Nope does not exist, so the room ID
+ * is the text before it, "r". */
 static void webex_truncates_and_ignores_room_template_error(void **state)
 {
     (void)state;
@@ -310,21 +328,25 @@ static void wechat_reuses_token_until_it_expires(void **state)
                                "corp_id: c\n"
                                "api_url: http://w/\n");
 
+    /* The token is taken from the body, whatever the status. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_str(request.url, "http://w/gettoken?corpid=c&corpsecret=s");
     assert_int_equal(respond(500, "{\"access_token\":\"T 1\"}"), SEND_REQUEST);
     assert_str(request.url, "http://w/message/send?access_token=T+1");
     assert_int_equal(respond(200, "{\"errcode\":0}"), SEND_DONE);
 
+    /* The cached token is used, and the service reports that it has expired. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_str(request.url, "http://w/message/send?access_token=T+1");
     assert_int_equal(respond(200, "{\"errcode\":42001,\"errmsg\":\"old\"}"), SEND_RETRY);
 
+    /* A response without a token is a permanent failure. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_str(request.method, "GET");
     assert_int_equal(respond(200, "{\"errcode\":40001}"), SEND_FAIL);
     assert_string_equal(failure.err.text, "invalid APISecret for CorpID: c");
 
+    /* An HTTP error for the message does not discard the new token T2. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_int_equal(respond(200, "{\"access_token\":\"T2\"}"), SEND_REQUEST);
     assert_int_equal(respond(404, "x"), SEND_RETRY);
@@ -356,6 +378,8 @@ static void telegram_counts_visible_characters_of_html(void **state)
         { .html = "<b>1< 2>", .characters = 8 },
         { .html = "<b", .characters = 2 },
     };
+
+    /* Each message is padded to exactly the limit, and then to one character more. */
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         for (int excess = 0; excess < 2; excess++) {
             char yaml[256];

@@ -15,9 +15,10 @@ struct address_case {
     const char *error;     /* Without the prefix "mail: ". */
 };
 
+/* Parses expected.text, and checks that it yields the expected addresses or error. */
 static void expect_parse(struct address_case expected)
 {
-    /* A parser that reads past the end would take this byte for the end of a comment. */
+    /* A parser that reads past the end would take the appended ")" for the end of a comment. */
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
     struct str text = arena_printf(&arena, "%s)", expected.text);
@@ -38,6 +39,8 @@ static void expect_parse(struct address_case expected)
     arena_deinit(&arena);
 }
 
+/* In RFC 5322, a comment is text in parentheses. Comments nest, and a backslash escapes the next
+ * character. An unclosed comment and a missing comma are errors. */
 static void email_address_list_skips_spaces_comments_and_empty_items(void **state)
 {
     (void)state;
@@ -66,6 +69,8 @@ static void email_address_list_skips_spaces_comments_and_empty_items(void **stat
         expect_parse(cases[i]);
 }
 
+/* An atom is an unquoted word of an address (RFC 5322). A dot is allowed only between atoms, and a
+ * domain in brackets must be an IP address. */
 static void email_address_atom_allows_visible_characters_and_single_dots(void **state)
 {
     (void)state;
@@ -97,6 +102,8 @@ static void email_address_atom_allows_visible_characters_and_single_dots(void **
         expect_parse(cases[i]);
 }
 
+/* The local part precedes the "@". Its quotes are removed if it is valid without them. It must not
+ * be empty or unclosed, or contain a line break, DEL or invalid UTF-8. */
 static void email_address_local_part_stays_quoted_only_if_necessary(void **state)
 {
     (void)state;
@@ -142,6 +149,7 @@ static void email_address_display_name_requires_an_address(void **state)
         expect_parse(cases[i]);
 }
 
+/* An RFC 5322 group has the form "name: address, address;" and may be empty. */
 static void email_address_groups_yield_members_and_do_not_nest(void **state)
 {
     (void)state;

@@ -29,6 +29,8 @@ static struct buf expanded(const char *text)
     return out;
 }
 
+/* Checks that `write` turns the text of each case into its encoded form. In both, "{n times x}"
+ * stands for n copies of "x". */
 static void expect_all(void (*write)(struct buf *out, struct str text),
                        const struct encoding *cases, size_t count)
 {
@@ -44,6 +46,8 @@ static void expect_all(void (*write)(struct buf *out, struct str text),
     }
 }
 
+/* Printable ASCII needs no encoding. In an RFC 2047 encoded word, "=?utf-8?q?" and "?=" leave 63
+ * bytes for the text. An é takes six of them, so 57 more characters fill the word. */
 static void email_encoded_word_is_at_most_75_bytes(void **state)
 {
     (void)state;
@@ -67,6 +71,8 @@ static void write_header(struct buf *out, struct str value)
     email_write_header(out, STR("To"), value);
 }
 
+/* "To: a " and 992 more bytes fill a line exactly. A longer line is broken before a space that
+ * directly precedes a word. A value without spaces cannot be folded. */
 static void email_header_is_folded_at_last_space_within_998_bytes(void **state)
 {
     (void)state;
@@ -86,6 +92,8 @@ static void email_header_is_folded_at_last_space_within_998_bytes(void **state)
     expect_all(write_header, cases, ARRAY_LEN(cases));
 }
 
+/* A line has up to 75 bytes and the "=" of a soft line break, which never splits an escape such as
+ * =3D. A space at the end of a line becomes =20, and CR, LF and CRLF all become CRLF. */
 static void quoted_printable_line_has_76_bytes_and_no_trailing_space(void **state)
 {
     (void)state;

@@ -22,6 +22,7 @@ static void non_ascii_email_headers_become_encoded_words(void **state)
 
     assert_str(buf_view(&out), "=?utf-8?q?[firing]_=C5=BElu=C5=A5=3D=5F=3F?=");
 
+    /* An encoded word (RFC 2047) has at most 75 bytes, which is room for ten é. */
     buf_reset(&out);
     email_write_word(&out, STR("ééééééééééééééé"));
 
@@ -30,6 +31,8 @@ static void non_ascii_email_headers_become_encoded_words(void **state)
     buf_deinit(&out);
 }
 
+/* "=", non-ASCII bytes and white space at the end of a line are escaped, and every line break
+ * becomes CRLF. A long line gets a soft line break after 75 characters. */
 static void email_bodies_are_quoted_printable(void **state)
 {
     (void)state;
@@ -56,6 +59,8 @@ static struct smtp_job start_email(const char *yaml)
     return *request.smtp;
 }
 
+/* Port 465 implies TLS. The fixture supplies the sender, the date, and the host name "host" that
+ * ends the Message-Id. Daily threading puts the date into the thread's ID. */
 static void email_has_its_headers_and_mime_parts(void **state)
 {
     (void)state;
@@ -129,6 +134,8 @@ static void email_secrets_are_read_from_files_and_errors_reported(void **state)
                "could not read /none: open /none: no such file or directory");
 }
 
+/* The SMTP client's smtp_retry flag, not the error text, decides whether a failure is retried. A
+ * response without an error is a success. */
 static void smtp_result_determines_retry(void **state)
 {
     (void)state;
@@ -202,6 +209,7 @@ static void failing_email_mime_part_does_not_remove_the_other(void **state)
     }
 }
 
+/* Renders the message, and returns the "boundary=..." parameter of its Content-Type. */
 static struct str boundary_of(struct smtp_job job)
 {
     assert_true(job.render(job.render_arg, &job, &failure.err));

@@ -17,6 +17,8 @@
     "{\"issues\":[{\"key\":\"P-1\",\"fields\":{\"status\":{\"statusCategory\":{\"key\":"           \
     "\"" category "\"}}}}]}"
 
+/* MINIMAL_CONFIG has project P, issue type Bug, summary s and description d, and two alerts fire.
+ * The attempt first searches for an issue with the group's label ALERT{hash}. */
 static void new_alert_group_creates_a_jira_issue(void **state)
 {
     (void)state;
@@ -29,6 +31,8 @@ static void new_alert_group_creates_a_jira_issue(void **state)
     assert_str(request_header("Accept-Language"), "en");
     assert_contains(request.body,
                     "\"jql\":\"statusCategory != Done and project=\\\"P\\\" and labels=\\\"ALERT{");
+
+    /* No issue exists, so one is created. The summary in `fields` overrides the standard one. */
     assert_int_equal(respond(200, "{\"issues\":[]}"), SEND_REQUEST);
     assert_str(request.url, "http://j/rest/api/2/issue");
     assert_contains(request.body, "{\"fields\":{\"customfield_1\":2,\"description\":\"d\","
@@ -48,6 +52,8 @@ static void resolved_alert_group_creates_no_jira_issue(void **state)
     assert_int_equal(respond(200, NO_ISSUE_FOUND), SEND_DONE);
 }
 
+/* The group has resolved, and the search finds the open issue P-1. The attempt updates the issue,
+ * lists its transitions, and applies the one named "Close" by its ID. */
 static void existing_jira_issue_is_updated_and_transitioned(void **state)
 {
     (void)state;
@@ -59,8 +65,10 @@ static void existing_jira_issue_is_updated_and_transitioned(void **state)
     assert_int_equal(respond(200, FOUND_ISSUE_WITH_STATUS("new")), SEND_REQUEST);
     assert_str(request.method, "PUT");
     assert_str(request.url, "http://j/rest/api/2/issue/P-1");
+
     assert_int_equal(respond(204, ""), SEND_REQUEST);
     assert_str(request.method, "GET");
+
     assert_int_equal(respond(200,
                              "{\"transitions\":[{\"id\":\"3\",\"name\":\"Other\"},{\"id\":\"5\","
                              "\"name\":\"Close\"}]}"),
@@ -70,6 +78,8 @@ static void existing_jira_issue_is_updated_and_transitioned(void **state)
     assert_int_equal(respond(204, ""), SEND_DONE);
 }
 
+/* The three responses answer the search, the update of issue P-1, and the request for its
+ * transitions, which lack "Close". */
 static void unknown_jira_transition_fails_permanently(void **state)
 {
     (void)state;
@@ -83,6 +93,7 @@ static void unknown_jira_transition_fails_permanently(void **state)
     assert_string_equal(failure.err.text, "can't find transition Close for issue P-1");
 }
 
+/* The search finds an issue that is already done, so the attempt ends after the update. */
 static void closed_jira_issue_is_updated_without_a_transition(void **state)
 {
     (void)state;
@@ -123,6 +134,7 @@ static void jira_search_includes_reopenable_issues(void **state)
                     "(resolutiondate is EMPTY OR resolutiondate \\u003e= -30m) and project=");
 }
 
+/* A host in atlassian.net is recognized as Jira Cloud, even if api_url names version 2. */
 static void jira_cloud_uses_the_v3_search(void **state)
 {
     (void)state;
@@ -182,30 +194,36 @@ static void jira_error_names_failed_operation(void **state)
     (void)state;
     configure(RECEIVER_JIRA, MINIMAL_CONFIG);
 
+    /* The search for an existing issue is rate limited. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_int_equal(respond(429, "slow"), SEND_RETRY);
     assert_string_equal(failure.err.text, "failed to look up existing issues: HTTP request to JIRA "
                                           "API: unexpected status code 429: slow");
 
+    /* A connection error is not retried. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_int_equal(fail_request(CONNECTION_REFUSED), SEND_FAIL);
 
+    /* The creation of an issue fails. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_int_equal(respond(200, NO_ISSUE_FOUND), SEND_REQUEST);
     assert_int_equal(respond(500, ""), SEND_RETRY);
     assert_string_equal(failure.err.text,
                         "failed to POST request to \"issue\": unexpected status code 500");
 
+    /* The update of the existing issue P-1 fails. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_int_equal(respond(200, FOUND_ISSUE_WITH_STATUS("new")), SEND_REQUEST);
     assert_int_equal(respond(400, "x"), SEND_FAIL);
     assert_string_equal(failure.err.text,
                         "failed to PUT request to \"issue/P-1\": unexpected status code 400: x");
 
+    /* The search result cannot be parsed. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_int_equal(respond(200, "not json"), SEND_FAIL);
 }
 
+/* The alerts have no label "type", so the template yields an empty string. */
 static void empty_jira_issue_type_is_sent_without_name(void **state)
 {
     (void)state;

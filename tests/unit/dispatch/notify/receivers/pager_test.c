@@ -10,6 +10,8 @@
 
 /* ---- pagerduty ---- */
 
+/* The fixture sends two firing, critical alerts named Down to the receiver "team". An empty
+ * severity becomes "error". */
 static void pagerduty_v2_has_structured_details(void **state)
 {
     (void)state;
@@ -30,14 +32,20 @@ static void pagerduty_v2_has_structured_details(void **state)
                     "\"payload\":{\"summary\":\"[FIRING:2] Down (critical)\","
                     "\"source\":\"Alertmanager\",\"severity\":\"error\",\"class\":\"c\","
                     "\"custom_details\":{");
+
+    /* The details are merged with the default ones, sorted bytewise, and keep their types. */
     assert_contains(request.body, "{\"B\":4,\"_z\":3,\"a10\":2,\"a9\":1,\"firing\":[{");
     assert_contains(request.body,
                     "\"nested\":{\"a\":[\"firing\"]},\"num_firing\":2,\"num_resolved\":0,"
                     "\"resolved\":[]}}");
+
+    /* An image without src and a link without href are omitted. */
     assert_contains(request.body, "\"images\":[{\"src\":\"s\",\"alt\":\"a\",\"href\":\"\"}],"
                                   "\"links\":[{\"href\":\"h\",\"text\":\"t\"}]}");
 }
 
+/* Status 429 and a connection error are retried, but 400 and 404 are not. Only for status 400 does
+ * the error quote the response body. */
 static void pagerduty_v2_retries_only_temporary_errors(void **state)
 {
     (void)state;
@@ -59,6 +67,7 @@ static void pagerduty_v2_retries_only_temporary_errors(void **state)
     assert_contains(err_text(&failure.err), "failed to post message to PagerDuty: Post");
 }
 
+/* Each body is invalid JSON or lacks the form {"message": string, "errors": [strings]}. */
 static void pagerduty_non_json_error_response_adds_no_detail(void **state)
 {
     (void)state;
@@ -88,6 +97,8 @@ static void pagerduty_uses_v1_api_with_a_service_key(void **state)
     assert_str(request.url, "https://events.pagerduty.com/generic/2010-04-15/create_event.json");
     assert_contains(request.body, "\"event_type\":\"resolve\",\"description\":\"d\","
                                   "\"event_action\":\"\",\"payload\":null,\"details\":{");
+
+    /* Unlike with the v2 API, status 403 is retried. */
     assert_int_equal(respond(403, ""), SEND_RETRY);
     assert_int_equal(failure.reason, SEND_REASON_AUTH);
 }
@@ -136,6 +147,8 @@ static void pagerduty_template_error_fails_permanently(void **state)
 
 /* ---- opsgenie ---- */
 
+/* The notification has two firing alerts named Down with severity=critical. Their common labels are
+ * added to the details. */
 static void opsgenie_creates_then_updates_and_stops_at_a_failure(void **state)
 {
     (void)state;
@@ -152,6 +165,8 @@ static void opsgenie_creates_then_updates_and_stops_at_a_failure(void **state)
                                  "actions: ' '\n"
                                  "priority: P1\n");
 
+    /* The message is cut to 130 characters. Tags and the type "teams" are split at commas, and
+     * empty tags, actions and responders are omitted. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_str(request.url, "http://og/v2/alerts");
     assert_str(request_header("Authorization"), "GenieKey K");
@@ -161,6 +176,8 @@ static void opsgenie_creates_then_updates_and_stops_at_a_failure(void **state)
                     "\"source\":\"s\",\"responders\":[{\"name\":\"a\",\"type\":\"team\"},"
                     "{\"name\":\" b\",\"type\":\"team\"},{\"username\":\"u\","
                     "\"type\":\"user\"}],\"tags\":[\"t1\",\" t2\"],\"priority\":\"P1\"}\n");
+
+    /* With update_alerts, two more requests update the message and the description. */
     assert_int_equal(respond(202, ""), SEND_REQUEST);
     assert_str(request.method, "PUT");
     assert_true(str_ends(request.url, STR("/message?identifierType=alias")));
@@ -168,11 +185,13 @@ static void opsgenie_creates_then_updates_and_stops_at_a_failure(void **state)
     assert_str(request.body, "{\"description\":\"d\"}\n");
     assert_int_equal(respond(202, ""), SEND_DONE);
 
+    /* If the creation fails, no update follows. */
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_int_equal(respond(422, "bad"), SEND_FAIL);
     assert_string_equal(failure.err.text, "unexpected status code 422: bad");
 }
 
+/* The simulated file /secret contains " from file \n". */
 static void opsgenie_closes_alert_and_trims_its_key_file(void **state)
 {
     (void)state;
@@ -190,6 +209,9 @@ static void opsgenie_closes_alert_and_trims_its_key_file(void **state)
 
 /* ---- victorops, pushover, incident.io ---- */
 
+/* The space and the NUL byte of the routing key are percent-encoded in the URL. The message type
+ * "odd" becomes CRITICAL. The notification has two firing alerts named Down with
+ * severity=critical. */
 static void victorops_escapes_its_key_and_defaults_an_unknown_type(void **state)
 {
     (void)state;
@@ -232,6 +254,8 @@ static void victorops_routing_key_template_error_fails_permanently(void **state)
     assert_contains(err_text(&failure.err), "templating error: template:");
 }
 
+/* The simulated file /secret contains " from file \n". The token and the message are trimmed, and
+ * "<" is escaped as HTML and then for the URL. expire, priority and retry have their defaults. */
 static void pushover_sends_parameters_in_query(void **state)
 {
     (void)state;
@@ -251,6 +275,7 @@ static void pushover_sends_parameters_in_query(void **state)
     assert_int_equal(request.body.n, 0);
 }
 
+/* The blank message becomes "(no details)". The default priority of a resolved group is 0. */
 static void pushover_replaces_an_empty_message(void **state)
 {
     (void)state;
@@ -264,6 +289,8 @@ static void pushover_replaces_an_empty_message(void **state)
     assert_contains(request.url, "&message=%28no+details%29&monospace=1&priority=0&");
 }
 
+/* The error joins the fields message, error and errors of a JSON response. Any other body is
+ * omitted. */
 static void incidentio_error_includes_response_details(void **state)
 {
     (void)state;
@@ -283,6 +310,7 @@ static void incidentio_error_includes_response_details(void **state)
     assert_string_equal(failure.err.text, "unexpected status code 404");
 }
 
+/* The simulated file /secret contains " from file \n". */
 static void incidentio_token_file_is_read_with_the_configuration(void **state)
 {
     (void)state;
@@ -314,6 +342,8 @@ static void incidentio_metadata_template_error_fails_permanently(void **state)
 
 /* ---- sns ---- */
 
+/* The message exceeds the SMS limit of 1600 bytes, which adds the attribute truncated=true.
+ * Attribute names are templates too. The fixture's time is 2023-11-14T22:15:00Z. */
 static void sns_sends_form_request_signed_with_sigv4(void **state)
 {
     (void)state;
@@ -388,6 +418,8 @@ static void sns_without_a_region_is_retried(void **state)
         "region not configured in sns.sigv4.region or in default credentials chain");
 }
 
+/* The first attempt gets the role's credentials from STS, and then publishes to SNS with them. The
+ * second attempt goes directly to SNS. */
 static void sns_assumes_role_and_caches_credentials(void **state)
 {
     (void)state;
@@ -400,6 +432,7 @@ static void sns_assumes_role_and_caches_credentials(void **state)
     assert_str(request.url, "https://sts.r.amazonaws.com/");
     assert_contains(request.body,
                     "Action=AssumeRole&ExternalId=E&RoleArn=arn%3Ax&RoleSessionName=");
+
     assert_int_equal(respond(200, "<A><AccessKeyId>RK</AccessKeyId><SecretAccessKey>RS</"
                                   "SecretAccessKey><SessionToken>TOK</SessionToken></A>"),
                      SEND_REQUEST);

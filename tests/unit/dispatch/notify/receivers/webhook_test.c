@@ -35,9 +35,12 @@ static void webhook_http_status_determines_retry(void **state)
             assert_int_equal(failure.reason, cases[i].reason);
     }
 
+    /* The error of the last case quotes the status and the response body. */
     assert_string_equal(failure.err.text, "unexpected status code 302: why");
 }
 
+/* fail_request() gives both failures the same text. The webhook appends its configured timeout only
+ * if the request has timed out. */
 static void webhook_transport_errors_are_retried_and_name_their_timeout(void **state)
 {
     (void)state;
@@ -57,6 +60,7 @@ static void webhook_transport_errors_are_retried_and_name_their_timeout(void **s
         "Post \"<redacted>\": dial tcp: refused: configured webhook timeout reached (5s)");
 }
 
+/* The fixture's notification has the group label alertname="Down". */
 static void webhook_url_is_a_template(void **state)
 {
     (void)state;
@@ -66,6 +70,7 @@ static void webhook_url_is_a_template(void **state)
     assert_str(request.url, "http://x/Down");
 }
 
+/* The simulated file /secret contains " from file \n". The surrounding white space is trimmed. */
 static void webhook_url_is_read_from_a_file(void **state)
 {
     (void)state;
@@ -84,6 +89,7 @@ static void missing_webhook_url_file_fails_permanently(void **state)
     assert_string_equal(failure.err.text, "read url_file: open /none: no such file or directory");
 }
 
+/* No alert has the label "nope", so the URL renders as an empty string. */
 static void empty_webhook_url_fails_permanently(void **state)
 {
     (void)state;
@@ -93,6 +99,7 @@ static void empty_webhook_url_fails_permanently(void **state)
     assert_string_equal(failure.err.text, "webhook URL is empty after templating");
 }
 
+/* The field .Nope does not exist. The error gives its position, but treats the URL as a secret. */
 static void webhook_url_template_error_fails_permanently(void **state)
 {
     (void)state;
@@ -103,6 +110,8 @@ static void webhook_url_template_error_fails_permanently(void **state)
                     "failed to template webhook URL: template: :1:3: the secret value");
 }
 
+/* The fixture has two critical alerts, Down{instance="a"} and Down{instance="b"}. Only the first is
+ * sent, so its instance label becomes a common label. */
 static void webhook_max_alerts_truncates_and_reports_count(void **state)
 {
     (void)state;
@@ -119,7 +128,8 @@ static void webhook_max_alerts_truncates_and_reports_count(void **state)
 }
 
 /* Each rendered string is parsed as YAML, and stays a string if that fails. Keys that are not
- * strings are dropped. */
+ * strings are dropped. `yaml` is the payload setting, and `json` is the expected request body for
+ * the fixture's two firing alerts. */
 static void webhook_payload_strings_are_decoded_after_rendering(void **state)
 {
     (void)state;
@@ -165,6 +175,7 @@ static void webhook_payload_strings_are_decoded_after_rendering(void **state)
     }
 }
 
+/* The rendered string is parsed as YAML, in which .inf is infinity. JSON has no such number. */
 static void webhook_payload_invalid_as_json_fails_permanently(void **state)
 {
     (void)state;
