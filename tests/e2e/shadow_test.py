@@ -166,8 +166,9 @@ receivers:
         post_alerts(server.port, alert("Down"))
     wait_for("the match", lambda: report(shadow)["result"] == "match", 60, 0.1)
     url = f"--production.url=http://127.0.0.1:{production.port}"
-    code, out, _ = ctl(shadow, "shadow", "report", url)
+    code, out, err = ctl(shadow, "shadow", "report", url)
     assert code == 0 and "0 of 1 alerts" in out, out
+    assert "are different" not in err, "production's version is no reason for a warning"
 
     # Alertmanager 0.30 and 0.32 changed these defaults. The report shows both values.
     version = get_json(production.port, "/api/v2/status")["versionInfo"]["version"]

@@ -153,6 +153,7 @@ static int compare_configurations(struct ctl *ctl, const struct report_flags *fl
 
     ctl_client_free(ctl);
     ctl->flags.urls = (struct str_list){ &flags->production_url, 1 };
+    ctl->flags.version_check = false; /* Production is expected to run another program. */
     const int code = ctl_config_diff_servers(ctl, shadow);
     if (code == EXIT_UNKNOWN)
         err_wrap(&ctl->err, "--production.url");
