@@ -512,3 +512,19 @@ def test_tocsinctl_invoked_as_promtool_behaves_as_promtool():
         send_request(os.path.join(at, "promtool"), at, "check", "rules", "rules.yml").returncode
         == 0
     )
+
+
+def test_check_config_fails_for_a_template_that_would_stop_the_server(tmp_path):
+    """Unlike promtool, the command accepts Alertmanager's sections, so it must check their files."""
+    (tmp_path / "am.yml").write_text(
+        "route: {receiver: a}\nreceivers: [{name: a}]\ntemplates: [title.tmpl]\n"
+    )
+    command = [TOCSINCTL, "check", "config", str(tmp_path / "am.yml")]
+
+    (tmp_path / "title.tmpl").write_text('{{ define "title" }}{{ toUpper .Status }}{{ end }}')
+    assert run(command).returncode == 0
+
+    (tmp_path / "title.tmpl").write_text('{{ define "title" }}{{ shout .Status }}{{ end }}')
+    code, _, err = run(command)
+    assert code == 1 and "title.tmpl" in err and "shout" in err, err
+    assert run([*command, "--syntax-only"]).returncode == 0

@@ -3,10 +3,7 @@
 #include "cmd/tocsinctl/commands_int.h"
 #include "cmd/tocsinctl/config/config_int.h"
 
-#include "config/template_files.h"
-#include "dispatch/notify/default_templates.h"
 #include "io/os/fs_posix.h"
-#include "model/template/template.h"
 
 #include <unistd.h>
 
@@ -28,17 +25,6 @@ static const struct command_arg amtool_check_config_args[] = {
     ARG(struct amtool_check_flags, files, "file", /*repeated=*/true,
         "Configuration file. The default is standard input.", .existing = true),
 };
-
-/* Parses the template files that the configuration names. */
-static bool check_templates(const struct config *config, struct err *err)
-{
-    struct template_set *set = default_templates_new();
-    bool ok = true;
-    for (size_t i = 0; ok && i < config->templates.n; i++)
-        ok = template_files_parse(set, fs_posix(), config->templates.v[i], err);
-    template_set_release(set);
-    return ok;
-}
 
 static bool print_result(struct ctl *ctl, bool ok, const char *error)
 {
@@ -66,7 +52,8 @@ static bool check_file(struct ctl *ctl, const struct amtool_check_flags *flags, 
                    "templates\n",
                    config->route ? " - route\n" : "", config->inhibit_rules_count,
                    config->receivers_count, config->templates.n);
-        ok = config->templates.n == 0 || print_result(ctl, check_templates(config, &err), err.text);
+        ok = config->templates.n == 0 ||
+             print_result(ctl, ctl_parse_templates(config, &err), err.text);
     }
     if (config && flags->extensions_file.n) {
         buf_printf(&ctl->out, "Checking '%.*s'", STR_ARG(flags->extensions_file));

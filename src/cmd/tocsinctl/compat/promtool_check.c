@@ -181,7 +181,9 @@ static struct config_report inspect_config(struct ctl *ctl, const struct check_c
         return report;
 
     const struct prometheus_config *prometheus = &config->prometheus;
-    if (check_parts(ctl, flags, prometheus, &report.rule_files, &report.error) && lookback_ms > 0) {
+    const bool is_valid = check_parts(ctl, flags, prometheus, &report.rule_files, &report.error) &&
+                          (flags->syntax_only || ctl_parse_templates(config, &report.error));
+    if (is_valid && lookback_ms > 0) {
         size_t i = 0;
         while (i < prometheus->jobs_count && prometheus->jobs[i]->interval_ms < lookback_ms)
             i++;

@@ -5,11 +5,14 @@
 #include "cmd/tocsinctl/test/route_tests_int.h"
 
 #include "config/extensions.h"
+#include "config/template_files.h"
+#include "dispatch/notify/default_templates.h"
 #include "dispatch/route.h"
 #include "dispatch/route_print.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
+#include "model/template/template.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -33,6 +36,16 @@ struct config *ctl_load_config_file(struct ctl *ctl, struct config_options optio
     return ctl_read_file(ctl, options.path, &text, err)
                ? ctl_load_config_text(ctl, text, options, notices, err)
                : NULL;
+}
+
+bool ctl_parse_templates(const struct config *config, struct err *err)
+{
+    struct template_set *set = default_templates_new();
+    bool ok = true;
+    for (size_t i = 0; ok && i < config->templates.n; i++)
+        ok = template_files_parse(set, fs_posix(), config->templates.v[i], err);
+    template_set_release(set);
+    return ok;
 }
 
 void ctl_print_notices(const struct notices *notices, struct str path)

@@ -19,6 +19,10 @@ struct config *ctl_load_config_text(struct ctl *ctl, struct str text, struct con
  * Returns NULL and sets ctl->err on failure. */
 struct config *ctl_load_config_dump(struct ctl *ctl, struct str dump, struct str extensions);
 
+/* Parses the template files that a configuration names, and discards the result. Returns false and
+ * sets err at the first mistake. */
+MUST_CHECK bool ctl_parse_templates(const struct config *config, struct err *err);
+
 /* Prints the notices of the file at `path` to stderr, as warnings. */
 void ctl_print_notices(const struct notices *notices, struct str path);
 
