@@ -19,7 +19,8 @@ Notice = collections.namedtuple("Notice", "time status node")  # One alert of a 
 class Side:
     """What the receivers of one side accepted, by alert and by group."""
 
-    def __init__(self, messages, outcomes=()):
+    def __init__(self, messages, outcomes=(), escalates=False):
+        self.escalates = escalates  # Whether its configuration has an escalation step.
         self.outcomes = outcomes  # What each tocsin replica reports.
         self.notices = collections.defaultdict(list)
         self.groups = collections.defaultdict(list)
@@ -209,15 +210,11 @@ class Case:
 
     def check_escalation(self, own, other):
         """Checks that the receiver "manager" is notified `escalate_after` seconds after the first
-        page, plus tolerances. Returns "good" or "unescalated". Returns None if this side never
-        escalates, or the alert is muted, acknowledged, resolved or in an outage before the
+        page, plus tolerances. Returns "good" or "unescalated". Returns None if this side has no
+        escalation, or the alert is muted, acknowledged, resolved or in an outage before the
         deadline. `other` is unused because Alertmanager has no escalation.
         """
-        if (
-            self.channel != "pager"
-            or not self.pages(own)
-            or not any(channel == "manager" for channel, _ in own.groups)
-        ):
+        if self.channel != "pager" or not self.pages(own) or not own.escalates:
             return None
         paged = max(self.pages(own)[0], self.start + self.subject.wait)
         timers = self.schedule.timers

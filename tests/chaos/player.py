@@ -327,8 +327,8 @@ class Player:
             replace_file(Path(f"rules-{group['name']}.yml"), dict(groups=[group]))
 
     def play(self, zero):
-        """Starts at the Unix time `zero`. Returns the accepted messages, the stalls and the
-        outcomes that the replicas report.
+        """Starts at the Unix time `zero`. Returns the accepted messages, the stalls, whether
+        escalation is configured, and the outcomes that the replicas report.
         """
         self.zero, schedule = zero, self.schedule
         self.muted_minutes = [
@@ -380,6 +380,7 @@ class Player:
         return dict(
             messages=sorted(self.messages, key=lambda message: message.time),
             stalls=self.stalls,
+            escalates=self.has_extensions,
             outcomes=[outcome for outcome in outcomes if outcome],
         )
 

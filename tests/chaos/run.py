@@ -96,7 +96,7 @@ def play(opt, schedule):
             require(output, f"the {side} cluster to finish the schedule")
             (homes[side] / "notifications.json").write_text(output)
             result = json.loads(output)
-            results[side] = Side(result["messages"], result["outcomes"])
+            results[side] = Side(result["messages"], result["outcomes"], result["escalates"])
             schedule.stalls += map(tuple, result["stalls"])
         require(results["upstream"].groups, "notifications from the upstream cluster")
         return results

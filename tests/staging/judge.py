@@ -148,10 +148,13 @@ class Judge:
             if means[3] > factor * means[1] + margin:
                 self.fail("growth", unit)
 
-    def check_activity(self):
+    def check_activity(self, seconds):
         """Fails a run that tested less than it seems to, for example after an API has changed."""
         if not self.page_delays:
             self.fail("harness", "no incident was paged")
+        is_full_run = self.mode == "default" and seconds >= STEADY_RUN_S
+        if is_full_run and "acknowledgement" not in self.counts.get("checks", ()):
+            self.fail("harness", "no acknowledgement was checked")
         for request, statuses in self.statuses.items():
             if statuses.total() >= 4 and set(statuses) <= {400, 401, 403, 404, 405, 415}:
                 self.fail("harness", f"{request} was always rejected", statuses)
@@ -159,7 +162,7 @@ class Judge:
     def conclude(self, seconds):
         """Runs the final checks, prints the summary and returns whether the run has passed."""
         self.check_growth(seconds)
-        self.check_activity()
+        self.check_activity(seconds)
         outcomes = self.counts.get("outcomes, healthy receivers", collections.Counter())
         if outcomes["unknown"] > max(1, outcomes.total() / 100):
             self.fail("report", "too many unknown outcomes", outcomes)
