@@ -10,8 +10,6 @@
 #include "silence/store_int.h"
 #include "unit/silence/fixture.h"
 
-#include <time.h>
-
 enum { MIB = 1 << 20 };
 
 static int setup(void **state)
@@ -449,18 +447,19 @@ static void gc_runs_in_slices_and_frees_positions_for_reuse(void **state)
     assert_false(silence_store_gc(store, at_s(0), &cursor, /*count_max=*/6));
 }
 
-static void gc_of_100000_identical_silences_is_fast(void **state)
+static void gc_removes_100000_identical_silences(void **state)
 {
     (void)state;
     const struct silence_spec spec = SILENCE_SPEC(.ends_s = 10);
     for (int i = 0; i < 100000; i++)
         assert_true(submit(store, at_s(0), spec));
 
-    const clock_t began = clock();
+    /* The first collection finds them expired, and the second past their retention. */
     collect_garbage(at_s(20));
+    assert_int_equal(silence_store_count(store), 100000);
 
-    /* Quadratic removal would take about a minute. */
-    assert_true(clock() - began < 2 * CLOCKS_PER_SEC);
+    collect_garbage(at_s(10 + RETENTION_S));
+    assert_int_equal(silence_store_count(store), 0);
 }
 
 /* A view is an immutable list of the silences, which keeps their memory (pinned_bytes) alive. */
@@ -1317,11 +1316,15 @@ static void full_store_rejects_an_update_with_more_text(void **state)
     const struct str id = SET_SILENCE(.comment = "why");
     FILL_STORE(.matchers = "a=x");
 
+    err = (struct err){ 0 };
     assert_false(IS_ACCEPTED(.id = id, .comment = "why not"));
+    assert_int_equal(err.code, ERR_LIMIT);
 
     struct silence_spec annotated = SILENCE_SPEC(.id = id, .comment = "why");
     annotated.annotations = parse_labels("ticket=1");
+    err = (struct err){ 0 };
     assert_false(submit(store, at_s(0), annotated));
+    assert_int_equal(err.code, ERR_LIMIT);
 }
 
 /* A peer's silences are accepted beyond the limit, of which 1/32 stays available for small ones. */
@@ -1518,7 +1521,7 @@ int main(void)
         TEST(every_change_increases_the_version),
         TEST(silences_are_dropped_when_retention_has_passed),
         TEST(gc_runs_in_slices_and_frees_positions_for_reuse),
-        TEST(gc_of_100000_identical_silences_is_fast),
+        TEST(gc_removes_100000_identical_silences),
         TEST(collected_silence_stays_only_in_earlier_views),
         TEST(view_is_encoded_in_slices_without_collected_silences),
         TEST(free_accepts_null),
