@@ -319,6 +319,7 @@ static void perform_attempt(struct alert_fixture *fixture, const struct notify_a
         .notification = attempt->notification,
         .receiver = arena_str(&fixture->arena, attempt->receiver->name),
         .group_key = arena_str(&fixture->arena, attempt->notification->group_key),
+        .integration_index = (size_t)(attempt->integration - attempt->receiver->v),
         .reason = attempt->notification->reason,
         .outcome = SEND_DONE,
     };

@@ -28,6 +28,7 @@ struct alert_fixture_sent {
     uint64_t id;
     struct notification *notification; /* Retained by the fixture. */
     struct str receiver, group_key;
+    size_t integration_index; /* The position among the integrations of the receiver. */
     enum notify_reason reason;
     bool firing; /* At least one of the alerts is firing. */
 

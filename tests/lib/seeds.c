@@ -1,5 +1,5 @@
-/* Implements seeds.h. Each job runs in its own process. If a job crashes, its remaining seeds count
- * as failed. */
+/* Implements seeds.h. Each job runs in its own process. A job that crashes counts as one
+ * failure, and the results of its other seeds are not counted. */
 #include "lib/seeds.h"
 
 #include "base/num.h"

@@ -565,10 +565,13 @@ static void nanoseconds_must_be_less_than_a_second(void **state)
 static void kinds_of_other_format_versions_are_skipped(void **state)
 {
     (void)state;
-    assert_true(parses(STR("\1an earlier kind")));
-    assert_true(parses(STR("\11another earlier kind")));
-    assert_true(parses(STR("\77a later kind")));
-    assert_int_equal(record.kind, ALERT_RECORD_UNKNOWN);
+    static const char *const inputs[] = { "\1an earlier kind", "\11another earlier kind",
+                                          "\77a later kind" };
+    for (size_t i = 0; i < ARRAY_LEN(inputs); i++) {
+        record.kind = ALERT_RECORD_SAVED; /* The parser must overwrite it. */
+        assert_true(parses(str_c(inputs[i])));
+        assert_int_equal(record.kind, ALERT_RECORD_UNKNOWN);
+    }
 }
 
 static void record_must_have_one_byte_to_4_mib(void **state)

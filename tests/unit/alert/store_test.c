@@ -607,7 +607,7 @@ static void any_other_difference_is_a_change(void **state)
 
 /* A tombstone remembers the resolution of a collected alert. It lasts five minutes beyond the
  * original end, to cover re-sends that this replica has missed. */
-static void tombstone_blocks_older_records_until_original_end(void **state)
+static void tombstone_blocks_older_records_5_minutes_past_original_end(void **state)
 {
     (void)state;
     enum { ORIGINAL_END_MS = 9000, KEPT_UNTIL_MS = ORIGINAL_END_MS + 300000 };
@@ -751,7 +751,7 @@ static void slot_indexes_are_dense_and_find_only_stored_slots(void **state)
 
 /* The first alert takes the only place for its name, until an update moves its end to 5 ms. The
  * other alert is rejected twice before then, which the counter for its name shows. */
-static void limit_frees_capacity_on_earlier_end_or_gc(void **state)
+static void limit_frees_capacity_on_earlier_end(void **state)
 {
     (void)state;
     use_options((struct alert_store_options){ .per_alertname_limit = 1, .names_in_metrics = true });
@@ -793,7 +793,7 @@ static void merge_keeps_time_zones_and_advances_updated_at(void **state)
 
 /* A firing report that is older than the resolution is ignored. The merge sets `slot` to the
  * resolved alert while that is stored, and to NULL after it has been collected. */
-static void rejected_update_has_no_slot_and_older_has_stored_slot(void **state)
+static void ignored_update_has_a_slot_only_while_the_alert_is_stored(void **state)
 {
     (void)state;
     const struct alert_spec old = ALERT(.received_ms = 1, .ends_ms = 9000);
@@ -993,14 +993,14 @@ int main(void)
         TEST(backlog_resolution_and_restart_apply_in_any_order),
         TEST(timeout_flag_and_end_are_no_change),
         TEST(any_other_difference_is_a_change),
-        TEST(tombstone_blocks_older_records_until_original_end),
+        TEST(tombstone_blocks_older_records_5_minutes_past_original_end),
         TEST(resolution_of_earlier_firing_is_ignored),
         TEST(notified_marker_lasts_until_the_second_gc),
         TEST(restored_notified_marker_lasts_until_a_new_incident),
         TEST(slot_indexes_are_dense_and_find_only_stored_slots),
-        TEST(limit_frees_capacity_on_earlier_end_or_gc),
+        TEST(limit_frees_capacity_on_earlier_end),
         TEST(merge_keeps_time_zones_and_advances_updated_at),
-        TEST(rejected_update_has_no_slot_and_older_has_stored_slot),
+        TEST(ignored_update_has_a_slot_only_while_the_alert_is_stored),
         TEST(collected_alert_leaves_label_index),
         TEST(gc_releases_unused_schemas),
         TEST(stamps_are_never_zero_and_never_the_same),

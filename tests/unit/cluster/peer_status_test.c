@@ -165,7 +165,7 @@ static void failed_peer_is_listed_as_down_until_the_timeout(void **state)
 
 /* Peers b and c are no longer members, and are listed as failed beside the local replica. An
  * announcement that b left on purpose removes it. A repeated announcement changes nothing. */
-static void peer_that_announced_leaving_is_not_listed(void **state)
+static void former_member_that_announced_leaving_is_not_listed(void **state)
 {
     (void)state;
     receive_status(peer_at("b", "host-b"), local_clock());
@@ -176,8 +176,9 @@ static void peer_that_announced_leaving_is_not_listed(void **state)
     const struct str leaving =
         encode_status(peer_at("b", "host-b"), local_clock(), PEER_STATUS_LEAVING);
     receive_message(leaving);
-    receive_message(leaving);
+    assert_int_equal(list_replicas().count, 2);
 
+    receive_message(leaving);
     assert_int_equal(list_replicas().count, 2);
     assert_true(str_eq(list_replicas().replicas[1].name, STR("c")));
 }
@@ -383,7 +384,7 @@ int main(void)
         STATUS_TEST(all_members_are_listed_even_without_a_status),
         STATUS_TEST(member_is_listed_with_every_field_of_its_status),
         STATUS_TEST(failed_peer_is_listed_as_down_until_the_timeout),
-        STATUS_TEST(peer_that_announced_leaving_is_not_listed),
+        STATUS_TEST(former_member_that_announced_leaving_is_not_listed),
         STATUS_TEST(peer_with_new_name_is_not_missing_under_old_name),
         STATUS_TEST(listing_stays_valid_after_the_table_changes),
         STATUS_TEST(single_node_lists_itself),

@@ -1539,7 +1539,12 @@ static void alert_metrics_are_optionally_split_by_group(void **state)
 
     /* The series is removed with its group. */
     run_until("24s");
-    assert_int_equal(alerts_gauge_of_group("{}:{alertname=\"B\"}", "unprocessed"), 0);
+    struct metric_registry *registry = metric_registry_new();
+    metric_registry_add(registry, dispatch_metrics_keyed, dispatch_metrics_keyed_count,
+                        collect_metrics(), NULL, NULL);
+    assert_false(isnan(metric_seen_in(registry, "alertmanager_alerts", "{}:{alertname=\"A\"}")));
+    assert_true(isnan(metric_seen_in(registry, "alertmanager_alerts", "{}:{alertname=\"B\"}")));
+    metric_registry_free(registry);
 }
 
 /* The store accepts one alert per alertname. The processing metrics count both alerts. */

@@ -47,6 +47,7 @@ static void integration_overrides_its_receiver(void **state)
     RESOLVE("name=a");
     run_until("1000s");
     EXPECT_NEW_NOTIFICATIONS({ .at = "110s", .resolved = "a" });
+    assert_int_equal(replica.sent[replica.sent_count - 1].integration_index, 2);
 }
 
 /* Alert b has its own group and inhibits a from 20s on. Because of mute_action, the next flush of

@@ -943,9 +943,9 @@ static void group_knows_its_latest_retry(void **state)
 
 /* ---- Events ---- */
 
-/* The first case is valid, and each other has one defect. The payload is a fingerprint of zeros
+/* The first two cases are valid, and each other has one defect. The payload is a fingerprint of zeros
  * followed by one byte for each field of docs/developers/formats/history.md. `began` counts back
- * from the time of the event. */
+ * from the time of the event, which is stored as 1. */
 static void malformed_outcome_event_is_rejected(void **state)
 {
     (void)state;
@@ -956,9 +956,13 @@ static void malformed_outcome_event_is_rejected(void **state)
         size_t missing_bytes;
     } cases[] = {
         { NULL, VERSION, .reason = REASON_NOTIFIED, .notified = 1 },
+        { NULL, VERSION, .began = EVENT_TIME_MS, .reason = REASON_NOTIFIED, .notified = 1 },
         { "earlier format", .version = 12 },
         { "unknown gap", VERSION, .gap = OUTCOME_GAPS },
-        { "start before 1970", VERSION, .began = EVENT_TIME_MS + 1 },
+        { "start at time 0", VERSION, .began = EVENT_TIME_MS + 1, .reason = REASON_NOTIFIED,
+          .notified = 1 },
+        { "start before 1970", VERSION, .began = EVENT_TIME_MS + 2, .reason = REASON_NOTIFIED,
+          .notified = 1 },
         { "unknown reason", VERSION, .reason = OUTCOME_REASONS },
         { "notified without a time", VERSION, .reason = REASON_NOTIFIED },
         { "truncated", VERSION, .missing_bytes = 1 },

@@ -357,7 +357,7 @@ static void join_by_name_fails_with_150_bytes_of_the_last_error(void **state)
 }
 
 /* Two configured peers have two addresses each. Startup completes only when all four connections
- * have failed. */
+ * have failed, and each peer is logged with the error of its own last connection. */
 static void overlapping_joins_by_name_have_separate_results(void **state)
 {
     (void)state;
@@ -371,12 +371,22 @@ static void overlapping_joins_by_name_have_separate_results(void **state)
     reported.lookup_tag--; /* This selects the lookup of the other peer. */
     lookup_returns_addresses(2);
 
-    for (unsigned i = 0; i < 4; i++) {
+    /* Dials 0 and 1 belong to one peer, and 2 and 3 to the other. The failures alternate. */
+    static const struct {
+        size_t dial;
+        const char *error;
+    } failures[] = { { 0, "refused" }, { 2, "refused" }, { 1, "reset" }, { 3, "unreachable" } };
+    buf_reset(&reported.log);
+    for (size_t i = 0; i < ARRAY_LEN(failures); i++) {
         expect_owner_calls("");
-        handle_event(GOSSIP_STREAM_CLOSED, .stream = reported.dials[i].stream);
+        handle_event(GOSSIP_STREAM_CLOSED, .stream = reported.dials[failures[i].dial].stream,
+                     .bytes = str_c(failures[i].error));
     }
 
     expect_owner_calls("started\n");
+    expect_log_lines("Failed to join the cluster through a configured peer: reset\n"
+                     "Failed to join the cluster through a configured peer: unreachable\n"
+                     "Waiting for gossip to settle...\n");
 }
 
 /* The teardown frees the node while two connections are pending. The test fails through the leak

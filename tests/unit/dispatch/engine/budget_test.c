@@ -37,6 +37,12 @@ static void mixed_request_stores_other_alerts_and_names_the_flood(void **state)
     start_engine_with_budget(BUDGET_BYTES);
     const struct label other = { STR("alertname"), STR("Other") };
     struct alert_spec *specs = alert_specs(FLOOD_ALERTS, /*lifetime_ms=*/HOUR_MS);
+    for (size_t i = 0; i < FLOOD_ALERTS - 1; i++) {
+        const struct label flood[] = { { STR("alertname"), STR("Flood") },
+                                       { STR("instance"),
+                                         labels_get(specs[i].labels, STR("instance")) } };
+        specs[i].labels = labels_copy(&fixture->arena, (struct labels){ flood, ARRAY_LEN(flood) });
+    }
     specs[FLOOD_ALERTS - 1].labels = (struct labels){ &other, 1 };
 
     struct api_call *call = submit_alerts(specs, FLOOD_ALERTS);
@@ -47,7 +53,7 @@ static void mixed_request_stores_other_alerts_and_names_the_flood(void **state)
     assert_int_equal(call->request.over_budget, FLOOD_ALERTS - alerts_count());
     assert_int_equal(call->err.code, ERR_LIMIT);
     assert_non_null(
-        strstr(call->err.text, " of 2000 alerts were rejected, starting with alertname"));
+        strstr(call->err.text, " of 2000 alerts were rejected, starting with alertname \"Flood\""));
     assert_non_null(alert_store_get(alert_engine_alerts(fixture->engine),
                                     labels_fingerprint(specs[FLOOD_ALERTS - 1].labels)));
     assert_true(str_contains(buf_view(&fixture->log), STR("Memory is short")));

@@ -120,6 +120,13 @@ static void alert_beyond_the_limit_is_not_written(void **state)
                    "at 0 ms: broadcast alerts\n"
                    "at 0 ms: journal write: alerts\n"
                    "at 0 ms: request succeeds\n");
+    assert_int_equal(alerts_in_last_broadcast(), 1);
+
+    /* Without the limit, a restart restores every alert that the journal contains. */
+    fixture->options.alerts.per_alertname_limit = 0;
+    crash_and_restart();
+    assert_non_null(find_alert("0"));
+    assert_null(find_alert("1"));
 }
 
 /* The engine processes alerts in slices of DISPATCH_ALERTS_MAX, with one journal record each. */

@@ -248,8 +248,14 @@ static void failed_sync_is_recovered_by_snapshot(void **state)
                    "at 3000 ms: snapshot write\n");
 
     lose_unsynced_data();
+    memfs_put(fixture->disk, STR("copy/alerts"), file_contents("data/alerts"));
     crash_and_restart();
     assert_int_equal(alerts_count(), 1);
+
+    /* The snapshot also restores the alert in a directory that has no journal. */
+    crash_engine();
+    start_engine_in("copy/");
+    assert_non_null(find_alert("A"));
 }
 
 static void requests_time_out_after_4_seconds_on_stalled_disk(void **state)

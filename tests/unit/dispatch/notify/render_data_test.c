@@ -247,22 +247,24 @@ static void record_failure(void *arg, struct str name, const struct err *error)
 
 /* The template of "bad" uses an unknown field, so that label is reported and omitted. "n" counts
  * the fixture's two alerts. Route labels are the same for all integrations, so their templates see
- * the notification reason as "unknown". */
+ * the notification reason as "unknown". The output of "quoted" is itself a template, which must not be rendered. */
 static void route_label_templates_are_rendered_once(void **state)
 {
     (void)state;
     static struct label raw[] = { { STR_INIT("bad"), STR_INIT("{{ .X }}") },
                                   { STR_INIT("n"),
                                     STR_INIT("{{ len .Alerts }} {{ .NotificationReason }}") },
-                                  { STR_INIT("plain"), STR_INIT("text") } };
+                                  { STR_INIT("plain"), STR_INIT("text") },
+                                  { STR_INIT("quoted"), STR_INIT("{{ `{{ .Status }}` }}") } };
     struct buf failures = { 0 };
     notification->route_labels = (struct labels){ raw, ARRAY_LEN(raw) };
     struct labels labels = render_route_labels(drive.renderer, arena, notification, /*zone=*/NULL,
                                                record_failure, &failures);
 
-    assert_int_equal(labels.n, 2);
+    assert_int_equal(labels.n, 3);
     assert_str(labels_get(labels, STR("n")), "2 unknown");
     assert_str(labels_get(labels, STR("plain")), "text");
+    assert_str(labels_get(labels, STR("quoted")), "{{ .Status }}");
     assert_true(str_starts(buf_view(&failures), STR("bad: template: :1:3: at <.X>")));
     buf_deinit(&failures);
 }
@@ -443,11 +445,14 @@ static void json_template_data_is_limited_to_100000_alerts(void **state)
 {
     (void)state;
     struct buf json = { 0 };
-    for (int i = 0; i <= 100000; i++)
+    for (int i = 0; i < 100000; i++)
         buf_c(&json, i ? ",null" : "{\"alerts\":[null");
 
-    buf_c(&json, "]}");
+    const struct str at_limit = arena_printf(arena, "%.*s]}", STR_ARG(buf_view(&json)));
+    assert_true(render_data_from_json(arena, at_limit, &data, &err));
+    assert_int_equal(data.alerts_count, 100000);
 
+    buf_c(&json, ",null]}");
     assert_false(render_data_from_json(arena, buf_view(&json), &data, &err));
     assert_string_equal(err.text, "alerts: more than 100000 alerts");
     buf_deinit(&json);

@@ -344,6 +344,7 @@ static void redirect_loop_stops_after_10_redirects(void **state)
     set_redirect(307, STR("/redirect"));
 
     assert_contains(GET(server_url("/redirect"))->error, ": stopped after 10 redirects");
+    assert_int_equal(requests_received(), 10); /* The tenth redirect is not followed. */
 }
 
 static void configure_basic_auth_and_secret_headers(void)

@@ -51,12 +51,24 @@ static void assert_publishes_with(const char *key, const char *token)
 
 /* The environment has both keys and a container endpoint. The first request already publishes with
  * those keys, so no credentials are fetched. */
-static void aws_environment_keys_override_instance_metadata(void **state)
+static void aws_environment_keys_override_the_container_endpoint(void **state)
 {
     (void)state;
     configure_sns(CONFIG_WITHOUT_KEYS);
     SET_ENVIRONMENT("AWS_ACCESS_KEY_ID=env-key", "AWS_SECRET_ACCESS_KEY=env-secret",
                     "AWS_SESSION_TOKEN=env-token", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=/c");
+
+    assert_int_equal(start_attempt(), SEND_REQUEST);
+    assert_publishes_with("env-key", "env-token");
+}
+
+static void aws_environment_keys_override_instance_metadata(void **state)
+{
+    (void)state;
+    configure_sns(CONFIG_WITHOUT_KEYS);
+    SET_ENVIRONMENT("AWS_ACCESS_KEY_ID=env-key", "AWS_SECRET_ACCESS_KEY=env-secret",
+                    "AWS_SESSION_TOKEN=env-token",
+                    "AWS_EC2_METADATA_SERVICE_ENDPOINT=http://imds:8/");
 
     assert_int_equal(start_attempt(), SEND_REQUEST);
     assert_publishes_with("env-key", "env-token");
@@ -266,6 +278,7 @@ static void missing_aws_web_identity_file_is_retried(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(aws_environment_keys_override_the_container_endpoint),
         TEST(aws_environment_keys_override_instance_metadata),
         TEST(aws_instance_metadata_uses_token_and_caches_keys),
         TEST(aws_instance_without_tokens_falls_back_to_imdsv1),
