@@ -10,7 +10,6 @@ pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3.0)
 pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(YAML REQUIRED IMPORTED_TARGET yaml-0.1)
-pkg_check_modules(RE2 REQUIRED IMPORTED_TARGET re2)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
@@ -23,6 +22,10 @@ find_library(UNISTRING_LIBRARY unistring REQUIRED)
 find_library(SNAPPY_LIBRARY snappy REQUIRED)
 find_program(PROTOC protoc REQUIRED)
 find_program(PROTOC_GEN_C protoc-gen-c REQUIRED)
+
+# Recent versions of RE2 depend on Abseil. On Debian 13, pkg-config needs over a minute to resolve
+# that, and adds 140 linker arguments that tocsin does not need.
+find_library(RE2_LIBRARY re2 REQUIRED)
 
 # The ZooKeeper client is loaded at run time, so the build needs only its header.
 find_path(ZOOKEEPER_INCLUDE_DIR zookeeper/zookeeper.h REQUIRED)
@@ -49,7 +52,7 @@ if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64") # src/base/wire/decompress.c gives 
   pkg_check_modules(ISAL REQUIRED IMPORTED_TARGET libisal)
   list(APPEND TOCSIN_LIBS_base_wire PkgConfig::ISAL)
 endif()
-set(TOCSIN_LIBS_base_regex PkgConfig::RE2)
+set(TOCSIN_LIBS_base_regex ${RE2_LIBRARY})
 set(TOCSIN_LIBS_base_crypto PkgConfig::SODIUM PkgConfig::GNUTLS PkgConfig::CRYPT PkgConfig::XXHASH)
 set(TOCSIN_LIBS_model PkgConfig::XXHASH ${UNISTRING_LIBRARY})
 set(TOCSIN_LIBS_model_template ${UNISTRING_LIBRARY})
