@@ -153,6 +153,15 @@ void incident_write_reason(struct buf *out, const struct incident_record *record
         buf_printf(out, ", but %s", outcome_gap_text(record->gap));
 }
 
+wall_ms incident_shown_start(const struct incident_record *record,
+                             const struct incident_delivery *deciding)
+{
+    /* After a gap, the first report that this replica saw need not be the first one. */
+    if (deciding->notified_at || record->gap != GAP_NONE)
+        return record->began_at;
+    return max_i64(record->began_at, record->reported_at);
+}
+
 int64_t incident_delay_ms(const struct incident_record *record,
                           const struct incident_delivery *delivery)
 {

@@ -108,6 +108,12 @@ int64_t incident_delay_ms(const struct incident_record *record,
 /* Returns true if two records of one alert are about the same incident. */
 bool incident_overlaps(const struct incident_record *a, const struct incident_record *b);
 
+/* Returns the start that reports show with the outcome of `deciding`. An incident without a
+ * notification starts with its first report. Its sender can name an earlier start, and the alert
+ * may have been notified since then as another incident. */
+wall_ms incident_shown_start(const struct incident_record *record,
+                             const struct incident_delivery *deciding);
+
 /* Adds the record as an event of the time `now`, on the thread that owns the history. */
 void incident_add_to_history(struct history *history, wall_ms now,
                              const struct incident_record *record);

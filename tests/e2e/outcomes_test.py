@@ -1,5 +1,6 @@
 """Tests the outcomes of incidents in a cluster. The expected outcome is what the receiver got."""
 
+import datetime
 import http.server
 
 from cluster_lib import Cluster
@@ -198,3 +199,26 @@ def test_reload_removes_only_the_series_of_removed_receivers():
 
     reload("old")
     assert values("old") and not values("new")
+
+
+def test_missed_incident_is_dated_from_its_first_report():
+    """A client gives the same start to two incidents. The receiver accepts only the first, so the
+    period that is listed as missed must begin with the second report."""
+    sink = Sink(respond=lambda n, path, body: 200 if n < 2 else 400)
+    server = Server(CONFIG % (sink.url, sink.url))
+    starts = time.time()
+
+    post([server], "Twice", starts=starts)
+    wait_for("the page", lambda: len(sink.calls) == 1, deadline=60)
+    post([server], "Twice", starts=starts, ends=time.time())
+    wait_for("the resolution", lambda: len(sink.calls) == 2, deadline=60)
+
+    second_report_at = time.time()
+    post([server], "Twice", starts=starts)
+    wait_for("the rejected page", lambda: len(sink.calls) >= 3, deadline=60)
+    post([server], "Twice", starts=starts, ends=time.time())
+    wait_for("the outcome", lambda: missed(server) == [("Twice", "missed")], deadline=60, every=0.2)
+
+    [incident] = get_json(server.port, "/api/v2/tocsin/events?kind=missed")["events"]
+    began_at = datetime.datetime.fromisoformat(incident["beganAt"]).timestamp()
+    assert began_at > second_report_at - 0.01, incident  # The API rounds to milliseconds.

@@ -285,7 +285,7 @@ static void write_delivery(struct json_writer *w, const struct incident_record *
 void api_write_incident(struct json_writer *w, const struct incident_record *record,
                         const struct incident_delivery *deciding)
 {
-    api_write_time(w, STR("beganAt"), wire_time_from_ms(record->began_at));
+    api_write_time(w, STR("beganAt"), wire_time_from_ms(incident_shown_start(record, deciding)));
     if (record->ended_at)
         api_write_time(w, STR("endedAt"), wire_time_from_ms(record->ended_at));
     write_delivery(w, record, deciding);
