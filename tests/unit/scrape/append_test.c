@@ -232,7 +232,8 @@ static void repeated_exposition_line_counts_once(void **state)
     expect_appended(w, "{__name__=\"b\", job=\"j\"} 1@5\n");
 }
 
-/* The fast path needs more text after a line, which the comment provides. */
+/* The fast path for cached lines reads ahead, so it is not used near the end of a response. This
+ * trailing comment lets the last sample take it too. */
 #define PADDING "# ------------------------------------------------------------\n"
 
 static void known_line_with_timestamp_follows_job_settings(void **state)
@@ -382,6 +383,7 @@ static enum scrape_append_state begin_scrape_and_step(struct fixture *w, enum ex
     return scrape_append_step(&w->scrape_append, lines, &w->err);
 }
 
+/* Like PADDING, lets the last samples of a response take the fast path. */
 #define ROOM "# enough room behind the last sample for it to be read by the short way\n"
 
 /* Five samples and a comment take two steps of three lines, and a third step finishes the scrape.
@@ -405,18 +407,22 @@ static void scrape_response_is_processed_in_bounded_steps(void **state)
 
 /* The response has four series and one duplicate. Each iteration caches it without a limit and
  * scrapes it again with one. A limit below 4 fails the scrape after exactly that many appends. */
-static void cached_scrape_lines_count_towards_limit_and_stay_fresh(void **state)
+static void cached_scrape_lines_count_towards_sample_limit(void **state)
 {
     struct fixture *w = *state;
     static const char page[] = "a 1\nb 1\nb 2\nc 1\nd 1\n" ROOM;
     for (uint64_t limit = 4; limit > 0; limit--) {
         w->config.limits.samples = 0;
         assert_true(scrape(w, page) && w->scrape_append.counts.duplicates == 1);
+
         w->config.limits.samples = limit;
         w->store.samples = 0;
         assert_int_equal(begin_scrape_and_step(w, EXPFMT_SYNTAX_TEXT, str_c(page), /*lines=*/99),
                          limit == 4 ? SCRAPE_APPEND_DONE : SCRAPE_APPEND_FAILED);
         assert_int_equal(w->store.samples, limit);
+
+        /* A failed scrape must be ended with scrape_append_mark_all_stale(), which the empty scrape
+         * calls. Otherwise the next iteration would count every sample as a duplicate. */
         if (limit < 4)
             scrape(w, "");
     }
@@ -516,7 +522,7 @@ int main(void)
         FIXTURE_TEST(metric_types_are_known_in_repeated_scrapes),
         FIXTURE_TEST(unchanged_scrape_response_allocates_nothing),
         FIXTURE_TEST(scrape_response_is_processed_in_bounded_steps),
-        FIXTURE_TEST(cached_scrape_lines_count_towards_limit_and_stay_fresh),
+        FIXTURE_TEST(cached_scrape_lines_count_towards_sample_limit),
         FIXTURE_TEST(moved_help_and_type_lines_keep_their_metric_families),
         FIXTURE_TEST(lines_cached_from_last_scrape_are_not_parsed_again),
         FIXTURE_TEST(scrape_line_dropped_by_relabeling_survives_cache_flush),

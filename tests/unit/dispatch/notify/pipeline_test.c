@@ -1400,8 +1400,13 @@ static void success_read_after_suspension_replaces_entry_known_before(void **sta
     assert_int_equal(fixture.log_records, 1);
 }
 
-/* The process is frozen for 9s. If its request was already stuck, the kernel may have delivered it
- * after the newer notification of a peer. That notification must then be repeated. */
+/* This replica sends A and B, and its process is frozen before it reads the response. Meanwhile a
+ * peer sends only A. B makes the two notifications differ, so their order at the receiver matters.
+ *
+ * An attempt that was open for only 1s before the freeze is assumed to have arrived at once. The
+ * peer's notification is then the last one and needs no repeat. An attempt that had no response for
+ * PEER_TIMEOUT_MS has stalled, and the kernel may have delivered it during the freeze. The order is
+ * then unknown, so the next flush must send A again. */
 static void stalled_success_during_suspension_causes_a_repeat(void **state)
 {
     (void)state;
@@ -1420,12 +1425,18 @@ static void stalled_success_during_suspension_causes_a_repeat(void **state)
         FLUSH(a, b);
         run_for_ms(cases[i].open_for_ms);
 
+        /* The clock jump is the freeze. On resuming, the replica holds its pipeline and receives
+         * the peer's log entry. */
         jump_clock_ms(9000);
         hold_pipeline();
         peer_notifies(a);
+
+        /* The response is read during the hold, just after the time of the peer's entry. */
         run_for_ms(10);
         attempt_succeeds(0);
         release_pipeline();
+
+        /* The next flush has the same alert as the peer's, long before the repeat interval ends. */
         run_for_ms(500);
         FLUSH(a);
 

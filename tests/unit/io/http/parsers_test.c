@@ -268,7 +268,8 @@ static void print_response(struct http_response *res)
 }
 
 /* route METHOD PATH [--exact] [--query=] [--prefix=]: prints the matching pattern and its
- * parameters, or the response for a request without a route. */
+ * parameters, or the response for a request without a route. --exact uses http_route_exact(), which
+ * never redirects. --query and --prefix are added to the location of a redirect. */
 static void route(void)
 {
     static const struct http_route table[] = {
@@ -281,6 +282,8 @@ static void route(void)
     const struct http_request req = { .method = word(1),
                                       .query = option("query"),
                                       .arena = scenario_arena() };
+
+    /* The count starts above zero to check that the router resets it. */
     struct http_route_match match = { .params_count = 1 };
     struct http_response res = { 0 };
     struct buf out = { 0 };
@@ -289,6 +292,9 @@ static void route(void)
 
     if (result != HTTP_ROUTE_FOUND) {
         assert_int_equal(match.params_count, 0);
+
+        /* An error or a redirect must replace an existing body, so "old" must not be printed. The
+         * automatic response to OPTIONS leaves the body unchanged, so it starts empty. */
         buf_c(&res.body, result == HTTP_ROUTE_OPTIONS ? "" : "old");
         http_respond_unrouted(&res, &req, result, &match, option("prefix"));
         print_response(&res);

@@ -798,13 +798,17 @@ static void repeated_failures_start_only_one_new_segment(void **state)
     append("a");
     flush(WITH_SYNC);
 
-    /* Three batches fail, and a fourth is cancelled. */
+    /* Three batches fail. A proposed record is discarded when its write fails, so "fails" is never
+     * retried or replayed. */
     inject_faults((struct memfs_faults){ .fail_write_at = 1, .fail_writes = 3 });
     for (int i = 0; i < 3; i++) {
         propose("fails");
         assert_false(try_flush(WITH_SYNC));
         assert_int_equal(journal_buffered_bytes(fixture.journal), 0);
     }
+
+    /* A fourth batch is cancelled. An appended record is retried, so "b" returns to the buffer,
+     * ahead of "c". */
     struct journal_batch batch;
     append("b");
     assert_true(journal_next_batch(fixture.journal, &batch));
@@ -813,6 +817,7 @@ static void repeated_failures_start_only_one_new_segment(void **state)
     assert_true(journal_cancel(&batch)); /* Cancelling twice is allowed. */
     journal_done(fixture.journal, &batch);
 
+    /* One batch writes "b" and "c" to segment 1. They are replayed after "a" from segment 0. */
     assert_true(journal_next_batch(fixture.journal, &batch));
     assert_int_equal(batch.segment, 1);
     assert_int_equal(batch.last, last_ticket);
