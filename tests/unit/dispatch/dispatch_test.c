@@ -1542,7 +1542,7 @@ static void alert_metrics_are_optionally_split_by_group(void **state)
     struct metric_registry *registry = metric_registry_new();
     metric_registry_add(registry, dispatch_metrics_keyed, dispatch_metrics_keyed_count,
                         collect_metrics(), NULL, NULL);
-    assert_false(isnan(metric_seen_in(registry, "alertmanager_alerts", "{}:{alertname=\"A\"}")));
+    assert_true(!isnan(metric_seen_in(registry, "alertmanager_alerts", "{}:{alertname=\"A\"}")));
     assert_true(isnan(metric_seen_in(registry, "alertmanager_alerts", "{}:{alertname=\"B\"}")));
     metric_registry_free(registry);
 }
