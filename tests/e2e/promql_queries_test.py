@@ -10,7 +10,7 @@ import pytest
 
 from harness import *
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.busy]
 
 BASE = 1700000000
 
