@@ -515,7 +515,11 @@ bool head_truncate_wal(struct head *head, const struct wal_truncation *truncatio
     ok = wal_truncate(&head->wal, plan.upto + 1, err);
     if (ok) {
         counter_add(&head->stats.checkpoint_deletions, 1);
-        ok = checkpoints_remove_except(head->fs, dir, plan.upto, err);
+
+        /* A checkpoint that covers the open segment is from another WAL, and would hide this WAL at
+         * the next startup. */
+        const uint32_t open_segment = atomic_load(&head->wal.current_segment);
+        ok = checkpoints_remove_outside(head->fs, dir, plan.upto, open_segment, err);
         counter_add(&head->stats.checkpoint_deletions_failed, !ok);
     }
     checkpoint_files_of(head->fs, dir, &head->checkpoint);

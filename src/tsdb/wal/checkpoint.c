@@ -74,14 +74,15 @@ bool checkpoint_files_of(struct fs *fs, struct str dir, struct checkpoint_files 
     return ok;
 }
 
-bool checkpoints_remove_except(struct fs *fs, struct str dir, uint32_t number, struct err *err)
+bool checkpoints_remove_outside(struct fs *fs, struct str dir, uint32_t first, uint32_t end,
+                                struct err *err)
 {
     struct buf names = { 0 };
     struct str rest, name;
     uint32_t n;
     bool ok = fs->list(fs, dir, &names, err);
     for (rest = buf_view(&names); ok && file_names_next(&rest, &name);) {
-        if (checkpoint_number(name, &n) && n != number)
+        if (checkpoint_number(name, &n) && (n < first || n >= end))
             ok = fs_remove_tree(fs, PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);
     }
     buf_deinit(&names);

@@ -58,9 +58,8 @@ struct checkpoint_plan {
  * that reach mint or later. It removes no segment and no older checkpoint. */
 MUST_CHECK bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err);
 
-/* Removes every checkpoint but the one with this number. A higher number can only come from
- * another WAL, and would hide this one at the next startup. */
-MUST_CHECK bool checkpoints_remove_except(struct fs *fs, struct str dir, uint32_t number,
-                                          struct err *err);
+/* Removes the checkpoints whose number is less than `first`, or at least `end`. */
+MUST_CHECK bool checkpoints_remove_outside(struct fs *fs, struct str dir, uint32_t first,
+                                           uint32_t end, struct err *err);
 
 #endif

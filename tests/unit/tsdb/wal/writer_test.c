@@ -556,7 +556,7 @@ static void wal_checkpoint_skips_segments_covered_by_previous_one(void **state)
     assert_true(checkpoint_write(&p, &err) && fs->mkdir(fs, STR("w/checkpoint.1"), &err) &&
                 fs->mkdir(fs, STR("w/checkpoint.x"), &err));
     assert_true(checkpoint_last(fs, STR("w"), &found, &number, &err) && found && number == 2);
-    assert_true(checkpoints_remove_except(fs, STR("w"), 2, &err) &&
+    assert_true(checkpoints_remove_outside(fs, STR("w"), /*first=*/2, /*end=*/3, &err) &&
                 fs_exists(fs, STR("w/checkpoint.x")) && !fs_exists(fs, STR("w/checkpoint.1")));
 
     /* Move the checkpoint's segment to where read_all() finds it, which prints one ";" per
