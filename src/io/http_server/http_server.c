@@ -543,7 +543,8 @@ bool http_server_start(struct http_server *server, struct err *err)
             connection_buffer_bytes(limits), MHD_OPTION_CONNECTION_LIMIT, (unsigned)INT_MAX,
             MHD_OPTION_ARRAY, tls, MHD_OPTION_END);
         if (!worker->daemon)
-            return err_set(err, ERR_IO, "cannot start the HTTP server's threads");
+            return fd_limit_check_spare(err) &&
+                   err_set(err, ERR_IO, "cannot start the HTTP server's threads");
         server->workers_count++;
     }
     return thread_start(&server->acceptor.thread, "http-accept", accept_thread_main, server, err);
