@@ -159,6 +159,10 @@ def play_step(step, step_s, sides, pairs):
     for pair in pairs:
         pair.advance(step)
 
+    # A repeated resolution is flushed at once, and would race with a later change of a silence.
+    for pair, side in itertools.product(pairs, sides):
+        side.apply(pair.sequence, pair.event(step))
+
     # A new group with an old alert is flushed before the rest of its request is stored, so the
     # kinds are sent one after the other.
     servers = [server for side in sides for server in side.servers]
@@ -168,8 +172,6 @@ def play_step(step, step_s, sides, pairs):
             for server in servers:
                 post_alerts(server.port, *reports[first : first + REPORTS_PER_REQUEST])
         time.sleep(0.2)  # Alertmanager processes alerts after it has responded.
-    for pair, side in itertools.product(pairs, sides):
-        side.apply(pair.sequence, pair.event(step))
 
     remaining_s = began + step_s - time.time()
     if remaining_s < step_s / 2:
@@ -238,7 +240,7 @@ def allow_a_connection_for_each_group():
 
 
 def test_single_server_notifies_like_alertmanager(reference):
-    compare(reference, EVENTS, depth=4 if LONG_RUN else 2)
+    compare(reference, EVENTS, depth=4 if LONG_RUN else 3)
 
 
 @pytest.mark.long
