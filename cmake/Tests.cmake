@@ -8,8 +8,8 @@
 #   fuzz     the fuzz targets, which search for new inputs
 #
 # Programs of the other kinds can still be built by name. Each test has two labels: its suite (unit,
-# conformance, sim, lint, e2e, fuzz) and its tier (quick, extended, long). The long tier runs
-# only with `ctest -C Long`.
+# conformance, sim, format, lint, e2e, timed, fuzz) and the first tier that runs it (quick, gate,
+# extended, long). The long tier runs only with `ctest -C Long`.
 pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
 
 if(TOCSIN_FUZZ)
@@ -22,7 +22,7 @@ else()
   set(BUILD_KIND release)
 endif()
 
-set(TOCSIN_CASES "" CACHE PATH "A larger set of recorded cases for the extended tier (optional)")
+set(TOCSIN_CASES "" CACHE PATH "A larger set of recorded cases for the gate (optional)")
 set(REPORTS ${PROJECT_BINARY_DIR}/reports)
 file(MAKE_DIRECTORY ${REPORTS})
 
@@ -46,7 +46,12 @@ function(register_test name suite tier)
   elseif(NOT suite MATCHES "^(unit|e2e)$")
     set(timeout_s 3000) # ./dev gives these only the CPU time that the other suites leave.
   endif()
-  add_test(NAME ${name} COMMAND ${arg_COMMAND} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} ${configurations})
+  list(POP_FRONT arg_COMMAND program)
+  if(TARGET ${program})
+    set(program $<TARGET_FILE:${program}>)
+  endif()
+  add_test(NAME ${name} COMMAND ${PROJECT_SOURCE_DIR}/tools/cpu-time ${program} ${arg_COMMAND}
+    WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} ${configurations})
   list(APPEND arg_ENVIRONMENT
     ASAN_OPTIONS=detect_leaks=1:allocator_may_return_null=0
     UBSAN_OPTIONS=print_stacktrace=1
@@ -112,7 +117,7 @@ foreach(source IN LISTS sources)
       register_test(${target} conformance quick COMMAND ${target} ENVIRONMENT TOCSIN_CASES=)
     endif()
     if(TOCSIN_CASES)
-      register_test(${target}.external conformance extended COMMAND ${target} ENVIRONMENT TOCSIN_CASES=${TOCSIN_CASES})
+      register_test(${target}.external conformance gate COMMAND ${target} ENVIRONMENT TOCSIN_CASES=${TOCSIN_CASES})
     endif()
   endif()
 endforeach()
@@ -131,9 +136,9 @@ foreach(path IN LISTS paths)
   endif()
 endforeach()
 
-# register_simulation(NAME QUICK SANITIZED OPTIMIZED LONG [ARGUMENT...]) takes the number of seeds
+# register_simulation(NAME QUICK GATE SANITIZED OPTIMIZED LONG [ARGUMENT...]) takes the number of seeds
 # for each tier. The part of NAME before a dot is the program.
-function(register_simulation name quick sanitized optimized long)
+function(register_simulation name quick gate sanitized optimized long)
   string(REGEX REPLACE "[.].*" "" target sim_${name})
   if(BUILD_KIND STREQUAL "debug")
     if(quick GREATER 0)
@@ -143,34 +148,35 @@ function(register_simulation name quick sanitized optimized long)
       register_test(sim_${name} sim extended COMMAND ${target} ${ARGN} --seeds ${sanitized})
     endif()
   elseif(BUILD_KIND STREQUAL "release")
+    register_test(sim_${name}.gate sim gate COMMAND ${target} ${ARGN} --seeds ${gate})
     register_test(sim_${name} sim extended COMMAND ${target} ${ARGN} --seeds ${optimized})
     register_test(sim_${name}.long sim long COMMAND ${target} ${ARGN} --seeds ${long})
   endif()
 endfunction()
 
-#                   name            quick sanitized optimized long
-register_simulation(replica_sim     10    50        1000      20000 --jobs 1)
-register_simulation(replica_sim.mute_action 3 10 200      5000  --mute-action --jobs 1)
-register_simulation(compactor_sim   5     30        300       3000  --jobs 1)
-register_simulation(alert_engine_sim 40    300       5000      50000)
-register_simulation(gossip_sim      20    50        2000      10000 --nodes 5)
-register_simulation(rules_sim       10    20        200       5000  --jobs 1)
-register_simulation(tsdb_model      1     3         20        200)
-register_simulation(tsdb_model.cuts 0     1         4         100   --cuts)
+#                   name                    quick gate sanitized optimized long
+register_simulation(replica_sim             10    250  50        1000      20000 --jobs 1)
+register_simulation(replica_sim.mute_action 3     50   10        200       5000  --mute-action --jobs 1)
+register_simulation(compactor_sim           5     30   30        300       3000  --jobs 1)
+register_simulation(alert_engine_sim        40    1000 300       5000      50000)
+register_simulation(gossip_sim              20    300  50        2000      10000 --nodes 5)
+register_simulation(rules_sim               10    50   20        200       5000  --jobs 1)
+register_simulation(tsdb_model              1     3    3         20        200)
+register_simulation(tsdb_model.cuts         0     1    1         4         100   --cuts)
 if(BUILD_KIND STREQUAL "release")
   register_test(sim_tsdb_model.many_operations sim long COMMAND sim_tsdb_model --seeds 20 --ops 100000)
   register_test(sim_replica_sim.known_faults sim long COMMAND sim_replica_sim --known-faults)
   register_test(sim_replica_sim.planted_faults sim long COMMAND python3 tests/planted_faults.py ${PROJECT_BINARY_DIR})
 endif()
 
-# ---- Lint ----
+# ---- Lint. The suite `format` needs no compiler. ----
 if(BUILD_KIND STREQUAL "debug")
-  register_test(lint_tidy lint quick COMMAND python3 tools/tidy.py)
+  register_test(lint_tidy format quick COMMAND python3 tools/tidy.py)
   register_test(lint_purity lint quick COMMAND python3 tools/check_purity.py ${PROJECT_BINARY_DIR})
   register_test(lint_cppcheck lint extended COMMAND python3 tools/analyze.py)
   register_test(lint_readability lint extended COMMAND tools/check-readability ${PROJECT_BINARY_DIR})
-  register_test(lint_format lint extended COMMAND tools/format --check)
-  register_test(lint_manual lint extended COMMAND tools/build-manual)
+  register_test(lint_format format gate COMMAND tools/format --check)
+  register_test(lint_manual format gate COMMAND tools/build-manual)
   set_tests_properties(lint_cppcheck lint_readability lint_format lint_manual PROPERTIES SKIP_RETURN_CODE 77)
 endif()
 
@@ -229,16 +235,39 @@ foreach(source IN LISTS sources)
   if(BUILD_KIND STREQUAL "debug")
     string(APPEND selection " and not quick")
   endif()
-  if(NOT module_markers MATCHES "mark[.](long|quick)")
-    register_pytest(e2e_${name} extended ${source} "${selection} and not long" TOCSIN_CASES=${TOCSIN_CASES})
+  if(module_markers MATCHES "mark[.](long|quick)")
+    continue()
+  endif()
 
-    # ./dev runs four modules for each core, because most of them wait for timers.
-    if(module_markers MATCHES "mark[.]busy")
-      set_tests_properties(e2e_${name} PROPERTIES PROCESSORS 3)
-    endif()
-    if(module_markers MATCHES "mark[.]slow")
-      set_tests_properties(e2e_${name} PROPERTIES COST 1000)
-    endif()
+  # The marker of a single test takes it out of its module's tier.
+  string(APPEND selection " and not long")
+  if("${module_markers};${test_markers}" MATCHES "mark[.]timed")
+    register_pytest(e2e_${name}.timed extended ${source} "${selection} and timed")
+    set_tests_properties(e2e_${name}.timed PROPERTIES LABELS "timed;extended" RUN_SERIAL TRUE)
+    string(APPEND selection " and not timed")
+  endif()
+  if(module_markers MATCHES "mark[.]timed")
+    continue()
+  endif()
+  set(tier gate)
+  set(other_tier extended)
+  if(module_markers MATCHES "mark[.](extended|tsan)")
+    set(tier extended)
+    set(other_tier gate)
+  endif()
+  if(test_markers MATCHES "mark[.]${other_tier}")
+    register_pytest(e2e_${name}.${other_tier} ${other_tier} ${source} "${selection} and ${other_tier}"
+      TOCSIN_CASES=${TOCSIN_CASES})
+    string(APPEND selection " and not ${other_tier}")
+  endif()
+  register_pytest(e2e_${name} ${tier} ${source} ${selection} TOCSIN_CASES=${TOCSIN_CASES})
+
+  # ./dev runs four modules for each core, because most of them wait for timers.
+  if(module_markers MATCHES "mark[.]busy")
+    set_tests_properties(e2e_${name} PROPERTIES PROCESSORS 3)
+  endif()
+  if(module_markers MATCHES "mark[.]slow")
+    set_tests_properties(e2e_${name} PROPERTIES COST 1000)
   endif()
 endforeach()
 
@@ -260,7 +289,7 @@ foreach(source IN LISTS sources)
   endif()
   if(BUILD_KIND STREQUAL "debug" AND (TOCSIN_SANITIZE OR TOCSIN_COVERAGE))
     use_test_program(${target})
-    register_test(${target} fuzz extended COMMAND python3 tests/fuzz/corpus.py replay $<TARGET_FILE:${target}>)
+    register_test(${target} fuzz gate COMMAND python3 tests/fuzz/corpus.py replay $<TARGET_FILE:${target}>)
   endif()
 endforeach()
 

@@ -37,6 +37,9 @@ from pathlib import Path
 import example_cluster as example
 
 ROOT = Path(__file__).resolve().parent.parent
+sys.path.append(str(ROOT / "tests" / "e2e"))
+from crash_lib import find_crashes  # noqa: E402
+
 CONFIG_DIR = ROOT / "config"
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 HOST = "127.0.0.1"
@@ -377,6 +380,9 @@ def demonstrate_failover(cluster, webhook, exporter, target):
     exporter.start()
     log("Started the node exporter again.")
     expect_notifications(cluster, webhook, [("firing", "NodeDown"), ("resolved", "NodeDown")])
+    for replica in cluster.replicas:
+        if crashes := find_crashes(replica.log_path.read_text(errors="replace")):
+            raise DemoError(f"a process of {replica.name} crashed:\n{crashes[0]}")
     log("Success: the webhook received exactly one firing and one resolved notification.")
 
 

@@ -1,15 +1,17 @@
 """Summarizes the JUnit reports that CTest, cmocka and pytest wrote.
 
-    test_summary.py REPORT_DIRECTORY...
+    test_summary.py [--costs] REPORT_DIRECTORY...
 
 Each directory holds one ctest-*.xml file for each run of CTest, and the reports of single
 programs. The last line of the output counts tests: a cmocka or pytest case is one test, and so is
 every other program. Seeds, recorded cases and linted files are reported on a line of their own.
+With --costs, the output begins with the programs that used the most CPU time.
 
 A cmocka or pytest program that reports no test has failed. If CI is set, a skipped test also
 fails, unless the reason is a missing optional program. The exit status is 1 if anything failed.
 """
 
+import argparse
 import collections
 import glob
 import os
@@ -19,6 +21,8 @@ import xml.etree.ElementTree as ElementTree
 
 Result = collections.namedtuple("Result", "name status detail")
 
+CPU_TIME = re.compile(r"CPU seconds: (\S+) user, (\S+) system")
+COSTLIEST_PROGRAMS = 15
 EXPECTED_SKIP = "optional program is missing"
 ITEMS_OF_SUITE = {"sim": "simulation seeds", "conformance": "recorded cases", "lint": "file checks"}
 
@@ -87,8 +91,24 @@ def advice_for_failure(report, program):
     )
 
 
-def main(directories):
-    results, items, advice = [], collections.Counter(), []
+def cpu_seconds(test):
+    """Returns the CPU time that tools/cpu-time printed for one test of CTest, or else 0."""
+    times = CPU_TIME.findall(test.findtext("system-out") or "")
+    return sum(float(number.replace(",", ".")) for number in times[-1]) if times else 0
+
+
+def print_costs(costs):
+    """Prints the costliest of the programs, which are tuples of CPU time, elapsed time and name."""
+    print(
+        f"The test programs used {sum(cost[0] for cost in costs):,.0f} CPU seconds. The costliest:"
+    )
+    print("  CPU s  Elapsed s  Program")
+    for cpu_s, elapsed_s, name in sorted(costs, reverse=True)[:COSTLIEST_PROGRAMS]:
+        print(f"{cpu_s:7.0f}  {elapsed_s:9.0f}  {name}")
+
+
+def main(directories, shows_costs):
+    results, items, advice, costs = [], collections.Counter(), [], []
     for directory in directories:
         for path in sorted(glob.glob(os.path.join(directory, "ctest-*.xml"))):
             for test in ElementTree.parse(path).iter("testcase"):
@@ -105,7 +125,11 @@ def main(directories):
                 if any(result.status == "failed" for result in found):
                     advice.append(advice_for_failure(path, test.get("name")))
                 results += found
+                name = f"{test.get('name')} in {os.path.dirname(directory)}"
+                costs.append((cpu_seconds(test), float(test.get("time")), name))
 
+    if shows_costs:
+        print_costs(costs)
     for status in ("skipped", "failed"):
         for result in results:
             if result.status == status:
@@ -125,4 +149,8 @@ def main(directories):
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--costs", action="store_true")
+    parser.add_argument("directories", nargs="+")
+    options = parser.parse_args()
+    sys.exit(main(options.directories, shows_costs=options.costs))

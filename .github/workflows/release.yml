@@ -13,6 +13,8 @@ permissions:
 jobs:
   test:
     uses: ./.github/workflows/test.yml
+    with:
+      all: true
 
   build:
     runs-on: ubuntu-24.04

@@ -1,17 +1,51 @@
-# Runs the default tier of tests on a fresh Debian 12 and 13, as a user who has sudo.
+# Runs the gate for each change, and all tests every night and for a release. The default tier also
+# runs on a fresh Debian 12 and 13, as a user who has sudo.
 name: Test
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+  - cron: "23 2 * * *"
   workflow_call:
+    inputs:
+      all:
+        description: Run the extended tier too
+        type: boolean
 
 permissions:
   contents: read
 
 jobs:
-  test:
+  gate:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:12
+      options: --init --privileged # Some tests create namespaces and mounts.
+    steps:
+    - name: Install Git
+      run: |
+        apt-get update
+        apt-get install --yes --no-install-recommends ca-certificates git
+        git config --system --add safe.directory "$GITHUB_WORKSPACE"
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - if: ${{ !inputs.all && github.event_name != 'schedule' }}
+      run: .ci/run
+    - if: ${{ inputs.all || github.event_name == 'schedule' }}
+      run: ./dev test --all
+    - uses: actions/upload-artifact@v6
+      if: failure()
+      with:
+        name: test-reports-gate
+        path: |
+          build/*.log
+          build/*/reports
+
+  default-tier:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     strategy:

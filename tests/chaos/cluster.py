@@ -63,6 +63,7 @@ class Program:
         self.port = port
         self.home = node.home / name
         self.child, self.is_wanted = None, False
+        self.runs = []  # The process of each start.
         self.date = None  # The Date header of its last response.
         self.argv = [
             path,
@@ -84,6 +85,7 @@ class Program:
                 env=self.env,
                 start_new_session=True,
             )
+        self.runs.append(self.child)
 
     def stop(self, how):
         self.signal(how)

@@ -23,6 +23,7 @@ from cluster import HUB, HUB_HOST, HUB_PORT, Node, SetupError, require, run, wai
 from schedule import RECEIVER_FAULTS, RULE_WAITS, Message, Schedule
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e"))
+from crash_lib import find_crashes, without_expected  # noqa: E402
 from http_lib import METRICS_TYPE, HttpHandler, HttpServer  # noqa: E402
 
 # The delay and the status of the receiver's response during each fault.
@@ -328,7 +329,7 @@ class Player:
 
     def play(self, zero):
         """Starts at the Unix time `zero`. Returns the accepted messages, the stalls, whether
-        escalation is configured, and the outcomes that the replicas report.
+        escalation is configured, the outcomes that the replicas report, and tocsin's crashes.
         """
         self.zero, schedule = zero, self.schedule
         self.muted_minutes = [
@@ -382,7 +383,19 @@ class Player:
             stalls=self.stalls,
             escalates=self.has_extensions,
             outcomes=[outcome for outcome in outcomes if outcome],
+            crashes=[report for node in self.nodes for report in self.read_crashes(node)],
         )
+
+    def read_crashes(self, node):
+        """Returns a report for each crash of a node's tocsin that the schedule did not cause."""
+        program = node.alerting
+        if not program or program.name != "tocsin" or not program.runs:
+            return []
+        reports = find_crashes((program.home / "log").read_text(errors="replace"))
+        for process in program.runs:
+            reports += find_crashes("", process.poll())
+        kinds = {op.kind for op in self.schedule.operations if op.node == node.index}
+        return without_expected(reports, ["killed by SIGKILL"] if kinds & {"crash", "kill"} else [])
 
     def read_outcomes(self, node):
         """Returns the missed incidents of a tocsin replica, and its number of notified ones for

@@ -3,9 +3,9 @@
 Prometheus, and judges both sides alike.
 
 A seed in which tocsin is worse than upstream runs again with its operations two seconds later.
-The exit status is 0 unless an incident fails both times, tocsin reports a wrong outcome,
-or a run cannot be carried out. All other
-figures come from the first run. docs/developers/internals/testing.md describes the test.
+The exit status is 0 unless an incident fails both times, tocsin crashes or reports a wrong outcome,
+or a run cannot be carried out. All other figures come from the first run.
+docs/developers/internals/testing.md describes the test.
 """
 
 import argparse
@@ -98,6 +98,7 @@ def play(opt, schedule):
             result = json.loads(output)
             results[side] = Side(result["messages"], result["outcomes"], result["escalates"])
             schedule.stalls += map(tuple, result["stalls"])
+            schedule.crashes += result["crashes"]
         require(results["upstream"].groups, "notifications from the upstream cluster")
         return results
 
@@ -137,6 +138,7 @@ def run_seed(opt, seed):
     for (verdict, *_), case in confirmed.items():
         lines += describe(verdict, case, sides)
     lines += [f"  wrong outcome: {text}" for text in wrong]
+    lines += [f"  crash: {report}" for report in schedule.crashes]
     print("\n".join(lines), flush=True)
     return Result(schedule, own, upstream, confirmed)
 
@@ -218,9 +220,11 @@ def main():
     print_table("One wrong clock", side, [r for r in results if r.schedule.clocks])
 
     # A seed passes if at least one incident was judged, no failure recurred in the second run, and
-    # no replica reported a wrong outcome.
+    # no replica crashed or reported a wrong outcome.
     passed = sum(
-        1 for r in results if r.own["judged"] and not r.confirmed and not r.own["wrong outcomes"]
+        1
+        for r in results
+        if r.own["judged"] and not (r.confirmed or r.own["wrong outcomes"] or r.schedule.crashes)
     )
     print(f"\n{passed} passed, {len(opt.seeds) - passed} failed")
     return 0 if results and passed == len(opt.seeds) else 1

@@ -137,6 +137,7 @@ class Schedule:
         self.operations = sorted(op for lane in lanes for op in lane if op.kind not in without)
         self.alerts = [a for a in self.draw_alerts(rng, without) if a.source not in without]
         self.stalls = []  # The periods in which the machine did not keep up with a run.
+        self.crashes = []  # The reports of tocsin's crashes in a run.
 
     def draw_operations(self, rng, kinds, gaps, delay):
         """Yields random operations that do not overlap, all shifted by `delay` seconds. `kinds`

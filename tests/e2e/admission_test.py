@@ -15,7 +15,7 @@ from local_servers import Authority
 from roles_test import ALL_ENDPOINTS, DEADLINE, METRICS, Service, bearer, routes, with_tokens
 
 # The supervisor would count the sanitizer's memory and stop the metrics process.
-pytestmark = [pytest.mark.release, pytest.mark.busy]
+pytestmark = [pytest.mark.extended, pytest.mark.release, pytest.mark.busy]
 
 # Each costly request takes minutes, so this tells a blocked server from a slow machine.
 PATIENCE = 30

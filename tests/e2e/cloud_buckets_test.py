@@ -11,6 +11,8 @@ import os
 import random
 import re
 import urllib.parse
+import pytest
+
 from email.utils import formatdate
 
 from compact_test import START, dump, metas, samples_of
@@ -18,6 +20,8 @@ from harness import TOCSIN, free_port, run, scratch, wait_for
 from local_servers import Gate, write
 from s3_server import S3
 from shipping_test import make_data, server
+
+pytestmark = pytest.mark.extended
 
 KEY = b"the key of the account"
 SIGNED = (

@@ -9,6 +9,7 @@ from cluster_lib import *
 pytestmark = [pytest.mark.release, pytest.mark.slow]
 
 
+@pytest.mark.timed
 def test_five_hundred_groups_are_notified_once_each():
     cluster = Cluster("tocsin", "tocsin", "tocsin")
     names = [f"burst{i}" for i in range(500)]

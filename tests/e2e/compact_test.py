@@ -8,7 +8,11 @@ import random
 import shutil
 import time
 
+import pytest
+
 from harness import TOCSIN, TOCSINCTL, Process, call, free_port, run, samples, scratch, wait_for
+
+pytestmark = pytest.mark.extended
 
 START = 1740787200  # midnight
 HOUR = 3600

@@ -53,9 +53,19 @@ def seaweedfs(request):
 
 
 @pytest.fixture(autouse=True)
-def stop_processes():
+def stop_and_check_processes(request):
+    """Fails a test in which a program crashed, unless the marker `crashes` declares that."""
     yield
-    harness.stop_test_processes()
+    harness.stop_processes()
+    markers = request.node.iter_markers("crashes")
+    harness.check_for_crashes([pattern for marker in markers for pattern in marker.args])
+
+
+@pytest.fixture(autouse=True, scope="module")
+def stop_and_check_shared_processes():
+    yield
+    harness.stop_processes(include_shared=True)
+    harness.check_for_crashes()
 
 
 @pytest.hookimpl(hookwrapper=True)

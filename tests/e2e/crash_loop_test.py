@@ -8,6 +8,8 @@ import struct
 import time
 from pathlib import Path
 
+import pytest
+
 from cluster_lib import CONFIG, Cluster
 from harness import (
     Process,
@@ -43,6 +45,7 @@ def quiet_config():
     return CONFIG.format(url=Sink().url, wait="1h", interval="1h")
 
 
+@pytest.mark.crashes("main process was killed by SIGABRT")
 def test_crash_loop_sets_alerts_aside_until_safe_mode_ends():
     """Three crashes start safe mode. The server moves its stored alerts to crashed/, keeps its
     silences and notifies new alerts. Afterwards it gets the old alerts back from its peer."""
@@ -89,6 +92,7 @@ def test_crash_loop_sets_alerts_aside_until_safe_mode_ends():
     assert not stored & set(cluster.received("resolved"))
 
 
+@pytest.mark.crashes("main process was killed by SIGABRT")
 def test_crash_loop_is_detected_on_a_full_disk_in_the_sandbox():
     with Tmpfs("8m") as disk:
         server = Server(quiet_config(), storage=disk.path, extra=["--sandbox"])
@@ -114,3 +118,4 @@ def test_crash_loop_is_detected_in_process_1():
         server.restart()
         server.wait_ready()
     assert in_safe_mode(server)
+    server.kill()  # unshare does not pass SIGTERM on.

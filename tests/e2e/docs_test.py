@@ -32,7 +32,7 @@ from harness import (
     scratch,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.extended, pytest.mark.slow]
 
 NOT_RUN = {
     "./dev run": "installs and builds; what it shows then is run by test_demo_sends_each_notification_once",

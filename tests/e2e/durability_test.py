@@ -403,6 +403,7 @@ def test_data_directory_round_trips_with_alertmanager():
 
     post_alerts(peer.port, alert("First"))
     notified("First")
+    wait_for("the log entry", lambda: samples(peer.port)["alertmanager_nflog_queries_total"] > 1)
     assert peer.stop() == 0
 
     ours = Server(config, storage=peer.directory)

@@ -241,7 +241,7 @@ def test_sandbox_allows_a_ca_directory_among_the_data():
     os.makedirs(directory + "/data/trusted")
     write(directory + "/data/trusted/root.pem", text_of(ca_file))
     text = sns({"sigv4": {**KEYS, "region": "r"}, "api_url": aws.url})
-    env = {"SSL_CERT_DIR": f"/nonexistent:{directory}/data/trusted/"}
+    env = {"SSL_CERT_DIR": f"/nonexistent:{directory}/data/trusted/", **NO_LEAK_CHECK}
     server = Server(text, storage=directory, extra=["--sandbox"], env=env)
     post_alerts(server.port, alert("QueueFull"))
     wait_for("a message", lambda: aws.published, deadline=DEADLINE)

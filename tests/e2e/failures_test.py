@@ -23,6 +23,7 @@ def notified(sink):
     return sorted((body["status"], body["groupLabels"]["alertname"]) for body in sink.bodies())
 
 
+@pytest.mark.timed
 def test_group_wait_continues_after_kill_9():
     sink = Sink()
     server = Server(GROUPED % ("6s", sink.url))

@@ -13,6 +13,8 @@ import subprocess
 import time
 import urllib.parse
 
+import pytest
+
 from google.protobuf import descriptor_pb2, descriptor_pool, empty_pb2, message_factory
 
 from compact_test import HOUR, START, make_bucket
@@ -32,6 +34,8 @@ from harness import (
 from protobuf_lib import field
 from shipping_test import server
 from tsdb_lib import write_request
+
+pytestmark = pytest.mark.extended
 
 
 def role(name, *more, preexec=None):

@@ -29,8 +29,7 @@ class Peer(Process):
             stderr=open(self.log, "wb"),
             preexec_fn=lambda: __import__("harness")._die_with_parent(),
         )
-        self.pid = self.p.pid
-        __import__("harness")._processes.append(self)
+        self.track()
         threading.Thread(target=self._read, daemon=True).start()
         self.node = wait_for("listening", lambda: self.find("listening"), deadline=10).split()[1]
 
@@ -166,6 +165,7 @@ def test_alertmanager_joins_tocsin_cluster():
     )
 
 
+@pytest.mark.timed
 def test_silences_replicate_in_both_directions():
     gossip_port = free_port()
     am = Alertmanager(gossip_port)
@@ -205,6 +205,7 @@ def test_oversized_gossip_message_is_sent_over_tcp():
     wait_for("Alertmanager to have our long silence", lambda: uuid(2) in am.silences(), deadline=3)
 
 
+@pytest.mark.timed
 def test_gossip_burst_arrives_completely_and_promptly():
     gossip_port = free_port()
     am = Alertmanager(gossip_port)
@@ -238,6 +239,7 @@ def test_joining_peer_receives_state_by_push_pull():
     )
 
 
+@pytest.mark.timed
 def test_killed_alertmanager_is_detected_as_fast_as_upstream():
     a, b = free_port(), free_port()
     am, other = Alertmanager(a), Alertmanager(b, peers=[a])
@@ -258,6 +260,7 @@ def test_killed_alertmanager_is_detected_as_fast_as_upstream():
     )
 
 
+@pytest.mark.timed
 def test_alertmanager_detects_killed_and_leaving_tocsin():
     gossip_port = free_port()
     am = Alertmanager(gossip_port)

@@ -12,6 +12,7 @@ import contextlib
 import ctypes
 import datetime
 import fcntl
+import functools
 import http.client
 import json
 import os
@@ -30,16 +31,21 @@ import time
 import typing
 
 import pytest
+from crash_lib import find_crashes, without_expected
 from http_lib import HttpHandler, HttpServer
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 _processes, _directories = [], []
+_unchecked_runs = []  # The programs whose output may still show a crash.
+_crashes = []  # The reports from run() and run_on_terminal() in the current test.
 _libc = ctypes.CDLL(None, use_errno=True)
 
 BIN = os.path.abspath(os.environ.get("TOCSIN_BIN") or os.path.join(ROOT, "build", "dev"))
 LONG_RUN = bool(os.environ.get("TOCSIN_LONG"))
 TOCSIN = os.path.join(BIN, "tocsin")
 TOCSINCTL = os.path.join(BIN, "tocsinctl")
+NO_LEAK_CHECK = {"ASAN_OPTIONS": "detect_leaks=0"}  # It needs ptrace(), which the sandbox forbids.
+SHUTDOWN_DEADLINE_S = 90  # Remote write alone may flush for a minute.
 
 # The recorded cases. CONTRIBUTING.md explains the optional, larger set.
 CASES = os.path.abspath(
@@ -158,8 +164,23 @@ def _is_writing_log(pid):
     return False
 
 
+class _Run:
+    """One start of a Process, and how much of its log has been searched for crashes."""
+
+    def __init__(self, process):
+        self.name, self.child, self.log = process.name, process.p, process.log
+        self.checked_bytes = 0
+
+    def new_output(self):
+        with open(self.log, "rb") as file:
+            file.seek(self.checked_bytes)
+            output = file.read()
+        self.checked_bytes += len(output)
+        return output.decode("utf-8", "replace")
+
+
 class Process:
-    """A child process whose output goes to a file. It is always killed when the test ends, or after
+    """A child process whose output goes to a file. It is always stopped when the test ends, or after
     the last test if it is shared.
     """
 
@@ -187,8 +208,13 @@ class Process:
                 stdin=subprocess.DEVNULL,
                 **self._options,
             )
+        self.track()
+
+    def track(self):
+        """Has the harness stop the process `p`, and search the file `log` for crashes."""
         self.pid = self.p.pid
         _processes.append(self)
+        _unchecked_runs.append(_Run(self))
 
     def restart(self):
         """Starts a process that has ended again, with the same arguments and empty output."""
@@ -225,15 +251,8 @@ class Process:
             return None
 
 
-def _flush_coverage(process):
-    """Stops a server gracefully during a coverage run, because it writes its counters when it exits."""
-    if "TOCSIN_COVERAGE" in os.environ and TOCSIN in process.argv:
-        process.stop(10)
-
-
 def _clean():
     for process in _processes:
-        _flush_coverage(process)
         if process.alive():
             process.p.kill()
             try:
@@ -458,11 +477,13 @@ def run(argv, stdin=None, timeout=60, env=None, cwd=None):
         env=full,
         cwd=cwd,
     )
-    return CommandResult(
+    result = CommandResult(
         done.returncode,
         done.stdout.decode("utf-8", "replace"),
         done.stderr.decode("utf-8", "replace"),
     )
+    _crashes.extend(find_crashes(result.stderr, result.returncode))
+    return result
 
 
 def run_on_terminal(argv, columns, env=None, cwd=None):
@@ -478,6 +499,7 @@ def run_on_terminal(argv, columns, env=None, cwd=None):
                 text += piece
         code = program.wait(60)
     os.close(master)
+    _crashes.extend(find_crashes(text.decode(), code))
     return code, text.decode().replace("\r\n", "\n")
 
 
@@ -486,9 +508,49 @@ def recent_output():
     return "".join(f"--- {p.name} ({p.argv[0]})\n{p.output()[-1500:]}\n" for p in _processes[-3:])
 
 
-def stop_test_processes():
-    """Kills the processes of the test that just ended. Shared processes keep running."""
-    for process in _processes:
-        if process.alive() and not process.shared:
-            _flush_coverage(process)
+@functools.cache
+def _reports_at_exit():
+    """Returns whether the build checks for leaks or writes coverage counters when it exits."""
+    libraries = subprocess.run(["ldd", TOCSIN], capture_output=True, text=True).stdout
+    return "libasan" in libraries or "TOCSIN_COVERAGE" in os.environ
+
+
+def stop_processes(include_shared=False):
+    """Ends the processes of the test that just ended. The servers of an instrumented build shut down
+    gracefully, while the programs that they talk to still run. All others are killed.
+    """
+    running = [
+        process
+        for process in dict.fromkeys(_processes)
+        if process.alive() and (include_shared or not process.shared)
+    ]
+    graceful = [process for process in running if TOCSIN in process.argv and _reports_at_exit()]
+    for process in graceful:
+        process.signal(signal.SIGCONT)
+        process.signal(signal.SIGTERM)
+    for process in graceful:
+        try:
+            process.p.wait(SHUTDOWN_DEADLINE_S)
+        except subprocess.TimeoutExpired:
+            _crashes.append(f"{process.name} did not shut down\n{process.output()[-1500:]}")
+    for process in running:
+        if process.alive():
+            process.output()  # A kill would lose the lines that are still queued.
             process.kill()
+
+
+def check_for_crashes(expected=()):
+    """Fails if any program has crashed since the last call, unless one of the regular expressions in
+    `expected` matches the first line of the report.
+    """
+    reports = _crashes.copy()
+    _crashes.clear()
+    for started in _unchecked_runs.copy():
+        returncode = started.child.poll()
+        found = find_crashes(started.new_output(), returncode)
+        reports += [f"{started.name}: {report}" for report in found]
+        if returncode is not None:
+            _unchecked_runs.remove(started)
+
+    if reports := without_expected(reports, expected):
+        pytest.fail("\n\n".join(reports[:3]), pytrace=False)

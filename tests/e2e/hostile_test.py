@@ -578,6 +578,7 @@ def seconds_until_end(s, began):
     return time.monotonic() - began
 
 
+@pytest.mark.timed
 def test_misbehaving_http_clients_are_disconnected_within_20_s():
     """Stalled, malformed, slow and non-reading clients connect at the same time. The server must
     close all of them, stay responsive meanwhile, and release their resources."""

@@ -11,7 +11,7 @@ from net_lib import bind, need_own_mounts, own_mounts
 from release_test import package
 from systems_lib import SUITES, System, fresh
 
-pytestmark = [pytest.mark.release, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.release, pytest.mark.slow]
 
 
 def test_two_users_can_build_tocsin_on_one_machine():

@@ -201,6 +201,7 @@ def hold_wal():
 
 
 @pytest.mark.parametrize("env", [{}, SANDBOX], ids=["plain", "sandbox"])
+@pytest.mark.crashes("metrics process failed", "AddressSanitizer: SEGV")
 def test_alerting_survives_the_same_fault_in_all_metrics_processes(env):
     """The metrics processes of three replicas crash, are killed and hang, all at once. Each time,
     posted alerts are still notified, the processes restart, and one built-in alert fires and
@@ -241,6 +242,7 @@ def test_alerting_survives_the_same_fault_in_all_metrics_processes(env):
     assert len(builtin_notifications(sink)) == 6
 
 
+@pytest.mark.crashes("metrics process failed.*SIGKILL")
 def test_builtin_alert_fires_until_the_last_replica_leaves_its_crash_loop():
     sink = Sink()
     recovering, looping = start_cluster(sink, 2)
@@ -258,6 +260,7 @@ def test_builtin_alert_fires_until_the_last_replica_leaves_its_crash_loop():
     expect_one_outage(sink, before=0)
 
 
+@pytest.mark.crashes("metrics process failed.*SIGKILL")
 def test_metrics_outage_expires_alerts_and_stops_repeats_and_inhibition(hold_wal):
     """The rules fire Watchdog and Inhibitor, which inhibits the posted alert. While the restarted
     metrics process is blocked in WAL replay, those two expire: Watchdog is no longer repeated, and
@@ -326,6 +329,7 @@ def test_alert_of_unevaluated_rule_is_resolved_after_it_expires(fault):
         assert sink.resolution_delay(name) > STALE_S
 
 
+@pytest.mark.crashes("metrics process failed.*SIGKILL")
 def test_restarted_metrics_process_runs_the_last_accepted_config():
     """config(name) names both the scrape job and the receiver. The metrics process accepts "second"
     and rejects "third", so it must run "second" after a crash."""
@@ -410,6 +414,7 @@ def test_each_component_applies_its_sections_and_reports_its_error():
     "mistake",
     [{"url": 7, "colour": "red"}, {"url": "http://h/", "tls_config": {"ca_file": "lost"}}],
 )
+@pytest.mark.crashes("metrics process failed.*(to start|exited with code 1)")
 def test_invalid_metrics_config_at_startup_leaves_tsdb_closed(mistake):
     sink = Sink()
     config = {
@@ -512,6 +517,7 @@ def test_startup_waits_for_wal_replay_only_while_a_peer_is_ready(hold_wal):
         assert alone.stop(PATIENCE) == 0
 
 
+@pytest.mark.crashes("metrics process failed.*close to the limit")
 def test_metrics_process_is_stopped_near_the_memory_limit():
     sink = Sink()
     replica = Replica(sink, "--memory.limit=1MB")
@@ -519,6 +525,7 @@ def test_metrics_process_is_stopped_near_the_memory_limit():
     assert replica.alive() and "close to the limit" in replica.output()
 
 
+@pytest.mark.crashes("metrics process failed.*SIGKILL")
 def test_metrics_process_proxy_streams_and_disconnect_cancels_query():
     replica = Replica(Sink())
     replica.wait_for_scrape()

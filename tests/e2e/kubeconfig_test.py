@@ -5,7 +5,17 @@ import os
 import pathlib
 
 import pytest
-from harness import TOCSIN, Process, call, free_port, get_json, run, scratch, wait_for
+from harness import (
+    NO_LEAK_CHECK,
+    TOCSIN,
+    Process,
+    call,
+    free_port,
+    get_json,
+    run,
+    scratch,
+    wait_for,
+)
 from http_lib import HttpHandler, HttpServer
 
 VERSION = "client.authentication.k8s.io/v1beta1"
@@ -117,12 +127,12 @@ def test_plugin_failure_is_logged(api_url):
 def test_plugin_under_sandbox_is_a_configuration_error(api_url):
     setup = Setup(api_url, COUNTING_PLUGIN)
     for flags in ["--sandbox"], ["--sandbox", "--config.check"]:
-        code, out, err = run([*setup.argv, *flags])
+        code, out, err = run([*setup.argv, *flags], env=NO_LEAK_CHECK)
         assert code != 0
         assert "kubeconfig" in out + err and "TOCSIN_SANDBOX=false" in out + err, out + err
 
     setup.set_user({"token": "2"})
-    Process([*setup.argv, "--sandbox"])
+    Process([*setup.argv, "--sandbox"], env=NO_LEAK_CHECK)
     setup.wait_for_jobs("nodes", "static")
     setup.set_user({"exec": {"apiVersion": VERSION, "command": "./plugin"}})
     status, _, body = call(setup.port, "POST", "/-/reload")

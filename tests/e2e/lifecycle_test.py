@@ -112,6 +112,7 @@ def test_notification_in_flight_at_sigterm_completes_and_is_logged():
     assert names.count("Slow") == 1, names
 
 
+@pytest.mark.timed
 def test_stalled_notification_delays_exit_by_at_most_5_s():
     sink = Sink(delay=60)
     server = Server(
@@ -138,6 +139,7 @@ def test_stalled_notification_delays_exit_by_at_most_5_s():
     assert 4 < took < 9, f"{took:.1f} s"
 
 
+@pytest.mark.timed
 def test_second_sigterm_exits_immediately():
     sink = Sink(delay=60)
     server = Server(CONFIG % sink.url)
@@ -966,6 +968,7 @@ def test_every_unknown_feature_flag_is_detected():
     assert code == 1 and "unknown option 'clasic-mode'" in err, (code, err)
 
 
+@pytest.mark.timed
 def test_request_timeout_returns_503():
     server = Server(QUIET, extra=["--web.timeout=300ms"])
     os.unlink(server.config_path)

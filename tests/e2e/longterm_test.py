@@ -17,6 +17,8 @@ import threading
 import time
 import urllib.parse
 
+import pytest
+
 from compact_test import HOUR, dump, metas
 from harness import (
     LONG_RUN,
@@ -33,6 +35,8 @@ from harness import (
 from net_lib import Resolver, bind, need_own_mounts, own_mounts
 from s3_server import S3
 from tsdb_lib import write_request
+
+pytestmark = pytest.mark.extended
 
 HOURS, KILLS = (7 * 24, 50) if LONG_RUN else (56, 8)
 STEP, SERIES, BLOCK = 300, 3, 2 * HOUR

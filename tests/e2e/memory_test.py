@@ -16,7 +16,7 @@ from http_lib import METRICS_TYPE, HttpHandler, HttpServer
 from tsdb_lib import write_request
 
 # The supervisor would count the sanitizer's memory and stop the metrics process.
-pytestmark = [pytest.mark.release, pytest.mark.busy]
+pytestmark = [pytest.mark.extended, pytest.mark.release, pytest.mark.busy]
 
 PATIENCE = 60
 EXPENSIVE = "quantile_over_time(0.99,vector(time())[1y:1s])"

@@ -401,6 +401,7 @@ class Blackhole:
         return bool(poll.poll(0))
 
 
+@pytest.mark.timed
 def test_dead_hosts_do_not_starve_other_receivers():
     sink = Sink()
     holes = [Blackhole(1024), Blackhole(0), Blackhole(1024)]
@@ -434,6 +435,7 @@ def test_dead_hosts_do_not_starve_other_receivers():
     assert server.stop() == 0 and time.monotonic() - began < 9
 
 
+@pytest.mark.timed
 def test_failing_alert_group_does_not_delay_others_of_its_receiver():
     sink = Sink(respond=lambda n, path, body: 500 if b'"alertname":"Bad"' in body else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]))
@@ -453,6 +455,7 @@ def test_failing_alert_group_does_not_delay_others_of_its_receiver():
     assert good() == sorted(f"Good{i}" for i in range(20)), good()
 
 
+@pytest.mark.timed
 def test_failed_notification_is_sent_at_the_next_group_interval():
     """A failure that is not retried within a flush is still retried at the next group interval."""
     sink = Sink(respond=lambda n, path, body: 404 if n == 0 else 200)

@@ -10,7 +10,7 @@ import pytest
 
 from harness import *
 
-pytestmark = [pytest.mark.release, pytest.mark.busy]
+pytestmark = [pytest.mark.extended, pytest.mark.release, pytest.mark.busy]
 
 BASE = 1700000000
 
@@ -273,6 +273,7 @@ def busy(server):
     return samples(server.port)["prometheus_engine_queries"]
 
 
+@pytest.mark.timed
 def test_query_concurrency_limit_is_global():
     server = Store(few_series(), extra=["--query.max-concurrency=1", "--query.timeout=20s"])
     assert samples(server.port)["prometheus_engine_queries_concurrent_max"] == 1

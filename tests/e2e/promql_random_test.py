@@ -26,6 +26,8 @@ import urllib.parse
 
 from harness import *
 
+pytestmark = pytest.mark.extended
+
 END = 1700006400
 HOURS = 3
 SHORT, LONG = 2000, 100000

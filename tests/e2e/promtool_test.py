@@ -16,6 +16,8 @@ import pytest
 from harness import CASES, TOCSINCTL, Server, Sink, require_program, run, scratch
 from http_lib import HttpHandler, HttpServer
 
+pytestmark = pytest.mark.extended
+
 FILES = {
     "prometheus.yml": "global: {scrape_interval: 10m}\nrule_files: [rules.yml]\n"
     "scrape_configs: [{job_name: a, static_configs: [{targets: ['a:1']}]}]\n",

@@ -140,6 +140,7 @@ class RecordingEndpoint:
 # Crashes
 
 
+@pytest.mark.crashes("main process was killed by SIGABRT")
 def test_crash_dumps_no_core():
     """With TOCSIN_CORE_DUMPS=true, the server keeps the inherited coredump_filter. With false, it
     clears the filter, and SIGABRT leaves no core file although the resource limit allows one."""

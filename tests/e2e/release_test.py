@@ -28,7 +28,7 @@ from local_servers import Authority
 from net_lib import Resolver, need_own_mounts
 from systems_lib import System
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.extended, pytest.mark.release]
 
 DIST = os.environ.get("TOCSIN_DIST")
 PROCESSORS = {"amd64": "x86_64", "arm64": "aarch64"}

@@ -8,11 +8,8 @@ import json
 import os
 
 from compact_test import START, metas
-from harness import TOCSIN, Process, free_port, get_json, run, scratch, wait_for
+from harness import NO_LEAK_CHECK, TOCSIN, Process, free_port, get_json, run, scratch, wait_for
 from shipping_test import make_data, ready, server, value_at
-
-# The leak checker needs ptrace, which the sandbox forbids.
-NO_LEAK_CHECK = {"ASAN_OPTIONS": "detect_leaks=0"}
 
 
 def bucket_flag(directory):

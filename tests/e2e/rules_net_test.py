@@ -10,7 +10,7 @@ import pytest
 from net_cluster_lib import *
 from http_lib import METRICS_TYPE, HttpHandler, HttpServer
 
-pytestmark = [pytest.mark.release, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.release, pytest.mark.slow]
 
 CONFIG = """
 global: {{scrape_interval: 1s, evaluation_interval: 1s, external_labels: {{replica: "${{REPLICA}}"}}}}

@@ -18,7 +18,7 @@ from harness import TOCSIN, TOCSINCTL, Process, call, free_port, run, scratch, w
 from shards_lib import QUIET_S, SCRAPE_INTERVAL_S, Shards, read_json, wait_until_ready
 from shipping_test import make_data
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.extended, pytest.mark.release]
 
 # A querier needs up to 20 seconds to notice that an endpoint does not respond.
 PAUSE_S = 30

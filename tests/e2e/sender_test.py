@@ -99,6 +99,7 @@ class Setup:
         return json.dumps(get_json(self.server.port, "/api/v2/tocsin/events"))
 
 
+@pytest.mark.crashes("Sender process failed.*SIGSEGV")
 def test_crash_names_its_integration(library):
     """The reply to the alert "crash" causes SIGSEGV in the sender process. The built-in alert and
     the metric name the receiver, and the history gives the signal."""
@@ -115,6 +116,7 @@ def test_crash_names_its_integration(library):
 
 
 @pytest.mark.parametrize("bystander", ["pager", "chat"])
+@pytest.mark.crashes("Sender process failed.*SIGSEGV")
 def test_repeated_crash_stops_interrupting_another_group(library, bystander):
     """The request for "waiting" gets no reply, so it is repeated only if its sender process dies.
     Every attempt for "crash" kills a sender, but must soon be isolated from the other group."""
@@ -131,6 +133,7 @@ def test_repeated_crash_stops_interrupting_another_group(library, bystander):
     )
 
 
+@pytest.mark.crashes("Sender process failed.*SIGSEGV")
 def test_new_groups_of_crashing_integration_spare_others(library):
     """After "chat" has crashed a sender process, 99 more of its groups do the same. The request for
     "waiting", which stays open at another receiver, must not be interrupted and repeated."""
@@ -148,6 +151,7 @@ def test_new_groups_of_crashing_integration_spare_others(library):
     assert len(setup.receivers.requests["waiting"]) == 1
 
 
+@pytest.mark.crashes("Sender process failed.*stopped responding")
 def test_endless_loop_does_not_stop_other_pages(library):
     """The reply to "hang" blocks its sender process forever. page() fails unless DiskFull still
     reaches its receiver."""
@@ -160,6 +164,7 @@ def test_endless_loop_does_not_stop_other_pages(library):
     assert call(setup.server.port, "GET", "/-/healthy").status == 200
 
 
+@pytest.mark.crashes("Sender process failed.*stopped responding")
 def test_slow_work_completes_in_isolation(library):
     """Reading the reply to "slow" blocks the sender process for six seconds. That looks like a
     hang, but the notification must eventually succeed."""
@@ -170,6 +175,7 @@ def test_slow_work_completes_in_isolation(library):
     wait_for("a success", lambda: "Notify success" in setup.server.output(), deadline=30, every=0.2)
 
 
+@pytest.mark.crashes("Sender process failed.*memory was short")
 def test_repeated_leak_spares_the_shared_sender(library):
     """The reply to "leak" makes a sender process exceed the memory limit. Its retries must not
     interrupt the open request for "waiting", which would then be sent twice."""
@@ -184,6 +190,7 @@ def test_repeated_leak_spares_the_shared_sender(library):
     setup.page("DiskFull")
 
 
+@pytest.mark.crashes("Sender process failed.*SIGSEGV")
 def test_crash_in_receiver_test_spares_real_pages(library):
     setup = Setup(library, "--web.enable-admin-api")
     setup.page("waiting")
@@ -196,6 +203,7 @@ def test_crash_in_receiver_test_spares_real_pages(library):
     assert shared in setup.children("tocsin-sender")
 
 
+@pytest.mark.crashes("Sender process failed.*SIGKILL")
 def test_new_sender_uses_accepted_configuration(library):
     """A sender process that replaces a killed one must notify although the file is now invalid."""
     setup = Setup(library)
@@ -207,6 +215,7 @@ def test_new_sender_uses_accepted_configuration(library):
     setup.page("DiskFull")
 
 
+@pytest.mark.crashes("Sender process failed.*(SIGKILL|broker)")
 def test_server_exits_without_sender_and_broker(library):
     """Without the broker, which starts sender processes, the running sender still notifies. When
     that dies too, nothing can notify, so the server exits with an error."""
@@ -235,6 +244,7 @@ def test_pages_need_no_new_thread_or_process(library):
     assert setup.page("DiskFull")["token"] == "Bearer first"
 
 
+@pytest.mark.crashes("Sender process failed.*(SIGSEGV|could not create)")
 def test_suspects_are_delivered_without_a_further_process(library):
     """The receiver "chat" has crashed senders, so its notifications would get a separate process.
     They must still be sent when the file task-limit makes fork() fail."""

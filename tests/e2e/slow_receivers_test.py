@@ -8,7 +8,7 @@ import pytest
 
 from harness import *
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.timed]
 
 # The URL is a template, so that each group of the slow receiver can have its own host in
 # 127.0.0.0/8.

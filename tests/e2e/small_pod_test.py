@@ -9,7 +9,7 @@ from pathlib import Path
 from harness import *
 
 # The sanitizer's memory would count against the limit.
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.extended, pytest.mark.release]
 
 PATIENCE = 60
 
@@ -62,6 +62,7 @@ def test_small_alert_in_a_large_batch_is_notified(count, text_bytes):
     Pod().check_page(*(alert("Trace", {"id": str(i)}, text) for i in range(count)))
 
 
+@pytest.mark.timed
 def test_attempts_to_a_stalled_receiver_yield_to_alerts():
     """400 large requests wait for a stalled receiver. To admit 50 more groups within 100 MiB, the
     server must abandon some attempts, and repeat them when the receiver recovers."""

@@ -4,7 +4,7 @@ import pytest
 from harness import LONG_RUN
 from staging_lib import run_staging
 
-pytestmark = [pytest.mark.busy, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.busy, pytest.mark.slow]
 
 
 def test_cluster_with_all_features_survives_random_faults():

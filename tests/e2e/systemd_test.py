@@ -163,6 +163,7 @@ def booted(name):
             )
             machine.install("/tocsin.deb")
             yield machine
+            assert not find_crashes(machine.run("journalctl", "-u", "tocsin")[1])
         except AssertionError as e:
             raise AssertionError(f"{e}\n{machine.run('journalctl', '-n', '30')[1]}") from e
         finally:

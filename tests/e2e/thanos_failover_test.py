@@ -21,6 +21,8 @@ from harness import TOCSIN, Process, call, free_port, get_json, run, scratch, wa
 from ruler_test import Ruler, write_rules
 from shipping_test import ready, server
 
+pytestmark = pytest.mark.extended
+
 RECOVERY_S = 20
 
 

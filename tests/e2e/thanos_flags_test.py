@@ -17,6 +17,8 @@ from harness import call, free_port, get_json, samples, scratch, wait_for
 from ruler_test import RULES, Querier, Ruler, write_rules
 from shipping_test import ready, server
 
+pytestmark = pytest.mark.extended
+
 
 def servers_in(querier, selector="m"):
     response = send_request(querier, selector, START)

@@ -15,7 +15,7 @@ from harness import *
 from local_servers import Gate, Proxy, server_tls, text_of, write
 from tls_lib import *
 
-pytestmark = [pytest.mark.busy, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.busy, pytest.mark.slow]
 
 ALERTMANAGER = "prometheus-alertmanager"
 PROMETHEUS = "prometheus"
@@ -244,7 +244,7 @@ def test_random_hierarchies_have_the_same_outcome_as_in_alertmanager(factory):
         upstream = outcomes(webhook, cases, binary=ALERTMANAGER)
         assert set(upstream.values()) == {True, False}
         assert outcomes(webhook, cases) == upstream
-        stop_test_processes()
+        stop_processes()
 
 
 @pytest.mark.parametrize("program", [TOCSIN, ALERTMANAGER], ids=["tocsin", "upstream"])

@@ -6,6 +6,8 @@ import re
 
 from tsdb_lib import *
 
+pytestmark = pytest.mark.extended
+
 TEXT = "".join(
     ["# HELP a some help\n# TYPE a counter\n"]
     + [

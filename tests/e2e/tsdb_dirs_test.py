@@ -10,7 +10,7 @@ import pytest
 
 from tsdb_lib import *
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.extended, pytest.mark.slow]
 
 HOUR = 3600 * 1000
 STEP = 60 * 1000

@@ -3,6 +3,8 @@ desktop and phone width."""
 
 from ui_lib import *
 
+pytestmark = pytest.mark.extended
+
 ESCALATING = """
 route:
   receiver: pager

@@ -1,8 +1,12 @@
 """Tests the Queries page of the web UI in a real browser."""
 
+import pytest
+
 from active_queries_test import READER, SLOW, send, start_server, wait_for_states
 from harness import call, skip_missing
 from ui_lib import Browser
+
+pytestmark = pytest.mark.extended
 
 
 def test_only_an_admin_can_cancel_a_query_on_the_queries_page():

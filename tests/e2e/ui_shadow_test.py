@@ -2,6 +2,8 @@
 
 from ui_lib import *
 
+pytestmark = pytest.mark.extended
+
 BROKEN_TEMPLATE = """
 route: {receiver: pager, group_by: [team], group_wait: 0s}
 receivers:

@@ -8,6 +8,8 @@ from roles_test import bearer
 from scopes_test import ACCESS, client
 from selenium.webdriver.support.select import Select
 
+pytestmark = pytest.mark.extended
+
 BY_ALERTNAME = "route: {receiver: r, group_by: [alertname]}\nreceivers: [{name: r}]\n"
 
 

@@ -5,7 +5,7 @@ import hashlib
 from sso_lib import Provider, guide_block, start_oauth2_proxy, write_file
 from ui_lib import *
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.extended, pytest.mark.release]
 
 ROUTES = """
 global: {resolve_timeout: 1h}

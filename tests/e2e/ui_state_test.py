@@ -13,7 +13,7 @@ from ui_lib import *
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
 
-pytestmark = [pytest.mark.busy, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.busy, pytest.mark.slow]
 
 quote = urllib.parse.quote
 ROUTE = """

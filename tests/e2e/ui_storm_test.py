@@ -3,7 +3,7 @@ The expected values follow from the posted alerts and from the responses of the 
 
 from ui_lib import *
 
-pytestmark = [pytest.mark.release, pytest.mark.busy]
+pytestmark = [pytest.mark.extended, pytest.mark.release, pytest.mark.busy]
 
 API = "/api/v2/tocsin/"
 REFRESH_BYTES_MAX = 300_000

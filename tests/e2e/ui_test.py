@@ -13,7 +13,7 @@ from ui_lib import *
 from selenium.webdriver.common.keys import Keys
 from selenium import webdriver
 
-pytestmark = [pytest.mark.busy, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.busy, pytest.mark.slow]
 
 PAGES = (
     "#/alerts",
@@ -179,6 +179,7 @@ def test_ui_notification_link_opens_the_group_for_acknowledgement(fixture, brows
 
 
 @in_browser
+@pytest.mark.gate
 def test_ui_group_silence_is_previewed_edited_and_expired(fixture, browser):
     """Silences the fixture's alert ToNotify from its card, finds the silence on the other replica,
     extends it to a week, and expires it."""

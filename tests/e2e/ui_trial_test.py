@@ -4,6 +4,8 @@ import functools
 
 from ui_lib import *
 
+pytestmark = pytest.mark.extended
+
 WIDTHS = pytest.mark.parametrize("phone", [False, True], ids=["desktop", "phone"])
 
 

@@ -10,6 +10,8 @@ import pytest
 
 from harness import ROOT, require_program, run
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture
 def check(tmp_path):

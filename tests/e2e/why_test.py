@@ -736,6 +736,7 @@ def test_replica_that_never_joined_its_peers_is_reported():
     )
 
 
+@pytest.mark.timed
 def test_replicas_stopped_together_exit_promptly():
     cluster = Cluster("tocsin", "tocsin", "tocsin")
     wait_for("a cluster", lambda: all(len(node.status()["peers"]) == 3 for node in cluster.nodes))

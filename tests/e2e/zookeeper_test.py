@@ -21,6 +21,8 @@ from harness import (
     wait_for,
 )
 
+pytestmark = pytest.mark.extended
+
 JAR = "/usr/share/java/zookeeper.jar"
 DEADLINE = 120
 FAILURES = "prometheus_treecache_zookeeper_failures_total"

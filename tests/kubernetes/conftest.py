@@ -38,6 +38,7 @@ def release(request):
     try:
         release.start_support_pods()
         yield release
+        release.check_for_crashes()
     finally:
         release.remove()
 

@@ -3,14 +3,19 @@
 All HTTP requests run in the pod `client` of support.yaml, so the tests need no route to the pods.
 """
 
+import contextlib
 import json
 import os
 import secrets
 import subprocess
+import sys
 import time
 import urllib.parse
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.append(os.path.join(HERE, "..", "e2e"))
+from crash_lib import CRASH_SIGNALS, find_crashes  # noqa: E402
+
 HELM = os.path.join(HERE, "..", "..", "deploy", "helm")
 DEADLINE_S = 600
 POLL_INTERVAL_S = 5
@@ -72,9 +77,13 @@ class Release:
         return done.stdout
 
     def kubectl(self, *arguments, stdin=""):
+        if arguments[:2] == ("delete", "pod"):
+            self.check_for_crashes()
         return self.run("kubectl", *arguments, stdin=stdin)
 
     def helm(self, *arguments, stdin=""):
+        if arguments[0] in ("upgrade", "rollback"):
+            self.check_for_crashes()
         return self.run("helm", *arguments, f"--timeout={DEADLINE_S}s", stdin=stdin)
 
     def get(self, *arguments):
@@ -99,6 +108,18 @@ class Release:
             self.helm("uninstall", "tocsin", "--ignore-not-found")
         finally:
             self.kubectl("delete", "namespace", self.namespace, "--wait=false")
+
+    def check_for_crashes(self):
+        """Fails if a container shows a crash. Call it before pods are replaced, with their logs."""
+        for pod in self.get("pods")["items"]:
+            name = pod["metadata"]["name"]
+            for container in pod["status"].get("containerStatuses", []):
+                code = container["lastState"].get("terminated", {}).get("exitCode", 0)
+                assert code - 128 not in CRASH_SIGNALS, f"{name} exited with code {code}"
+                for run in [[], ["--previous"]] if container["restartCount"] else [[]]:
+                    with contextlib.suppress(CommandError):  # It may be starting or gone.
+                        log = self.kubectl("logs", name, "--container", container["name"], *run)
+                        assert not find_crashes(log), name
 
     def describe(self):
         """Returns the state of the pods and the end of their logs, for a failure report."""

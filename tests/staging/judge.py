@@ -14,6 +14,7 @@ import threading
 import time
 
 from actors import actor
+from crash_lib import find_crashes
 
 # Valgrind slows the server down too much for the other checks.
 VALGRIND_KINDS = ("memory error", "crash", "secret", "harness")
@@ -22,9 +23,8 @@ VALGRIND_KINDS = ("memory error", "crash", "secret", "harness")
 SECRET_PREFIX = "qZx7K"
 
 LOG_FAILURES = {
-    "memory error": r"ERROR: \w+Sanitizer: [\w-]+|runtime error: .*|(?<=ValgrindError\n).*",
+    "memory error": r"(?<=ValgrindError\n).*",
     "crash": r"killed by SIG(?:SEGV|BUS|ABRT|ILL|FPE|SYS)",
-    "child process": r'(?:Sender|The metrics) process failed(?:.*? err="[a-zA-Z ]*)?',
     "volume": r"no space left on device",
     # Only a suspension or a reload excuses a failed attempt.
     "healthy receiver": r"receiver=healthy-\w+(?=.* err=)(?!.*(?:deadline|canceled|timeout))",
@@ -118,6 +118,11 @@ class Judge:
             file.seek(-len(unfinished), 1)
             self.check_secrets("the log", data)
             text = re.sub(r"==\d+== ?(?:Thread .*\n)?", "", data.decode(errors="replace"))
+            for report in find_crashes(text):
+                # Valgrind's slowness can make a child seem to hang.
+                summary = re.sub(r"0x\w+|\d+", "N", report.partition("\n")[0])
+                kind = "child process" if "process failed" in summary else "crash"
+                self.fail(kind, summary, f"{name}: {report}")
             for kind, pattern in LOG_FAILURES.items():
                 for match in re.finditer(pattern, text):
                     details = f"{name}: {text[match.start() : match.start() + 4000]}"
