@@ -189,6 +189,8 @@ class Node:
             *(cluster if schedule.count > 1 else ["--cluster.listen-address="]),
         ]
         scraping = [f"--rules.alert.resend-delay={timers.resend}s"]
+        if schedule.has_ranges:
+            scraping += [f"--grpc-address={self.ip}:10901", "--query.replica-label=replica"]
 
         self.alerting = self.scraping = None
         if server and schedule.layout == "combined":

@@ -19,7 +19,8 @@ Notice = collections.namedtuple("Notice", "time status node")  # One alert of a 
 class Side:
     """What the receivers of one side accepted, by alert and by group."""
 
-    def __init__(self, messages, outcomes=(), escalates=False):
+    def __init__(self, messages, outcomes=(), escalates=False, graphs=()):
+        self.graphs = graphs  # For each replica, the values of some queries by time.
         self.escalates = escalates  # Whether its configuration has an escalation step.
         self.outcomes = outcomes  # What each tocsin replica reports.
         self.notices = collections.defaultdict(list)

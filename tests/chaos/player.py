@@ -17,10 +17,12 @@ import sys
 import threading
 import time
 import traceback
+import urllib.parse
 from pathlib import Path
 
+import routine
 from cluster import HUB, HUB_HOST, HUB_PORT, Node, SetupError, require, run, wait_for
-from schedule import RECEIVER_FAULTS, RULE_WAITS, Message, Schedule
+from schedule import RECEIVER_FAULTS, RULE_WAITS, Message, Operation, Schedule
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e"))
 from crash_lib import find_crashes, without_expected  # noqa: E402
@@ -50,7 +52,10 @@ class Fixture(HttpServer):
             return int(self.client_address[0].split(".")[2])
 
         def do_GET(self):
-            self.respond(*self.server.player.scrape(self.node()), Content_Type=METRICS_TYPE)
+            player = self.server.player
+            is_steady = self.path == "/steady"
+            response = player.scrape_steady() if is_steady else player.scrape(self.node())
+            self.respond(*response, Content_Type=METRICS_TYPE)
 
         def do_POST(self):
             message = json.loads(self.read_body())
@@ -148,6 +153,8 @@ class Player:
         self.zero = math.inf
         self.messages = []
         self.stalls = []
+        self.changes = []  # The routine changes, as operations.
+        self.started_at = time.time()
         self.has_extensions = schedule.extensions and "tocsin" in paths
         self.pager = "/pager/0"
         self.revoked = set()
@@ -284,6 +291,14 @@ class Player:
                 )
             ],
         }
+        if self.schedule.has_ranges:
+            scraping["global"]["external_labels"] = dict(replica=str(node.index))
+            steady = [
+                dict(targets=[HUB], labels=dict(pod=str(n))) for n in range(routine.STEADY_TARGETS)
+            ]
+            scraping["scrape_configs"].append(
+                dict(job_name="steady", metrics_path="/steady", static_configs=steady)
+            )
         sending = dict(alerting=dict(alertmanagers=[dict(static_configs=[dict(targets=targets)])]))
         for program in node.programs:
             config = self.alerting_config() if program is node.alerting else sending
@@ -324,10 +339,15 @@ class Player:
         groups += [
             dict(name="hourly", interval="1h", rules=[dict(record="report", expr="count(up)")])
         ] * self.schedule.hourly
+        if self.schedule.has_ranges:
+            groups.append(dict(name="ranges", rules=routine.RANGE_RULES))
+        if self.changes:
+            unused = [dict(record=name, expr="vector(1)") for name in self.unused]
+            groups.append(dict(name="unused", rules=unused))
         for group in groups:
             replace_file(Path(f"rules-{group['name']}.yml"), dict(groups=[group]))
 
-    def play(self, zero):
+    def play(self, zero, has_routine_changes):
         """Starts at the Unix time `zero`. Returns the accepted messages, the stalls, whether
         escalation is configured, the outcomes that the replicas report, and tocsin's crashes.
         """
@@ -368,6 +388,8 @@ class Player:
         events += [(tick, None) for tick in range(0, schedule.seconds + 2, 2)]
         for node in self.nodes:
             background(self.supervise, node)
+        if has_routine_changes:
+            background(self.make_routine_changes)
 
         for moment, action, *arguments in sorted(events, key=lambda event: event[0]):
             self.sleep_until(moment)
@@ -381,10 +403,31 @@ class Player:
         return dict(
             messages=sorted(self.messages, key=lambda message: message.time),
             stalls=self.stalls,
+            changes=self.changes,
+            graphs=[self.read_graphs(node) for node in self.replicas if schedule.has_ranges],
             escalates=self.has_extensions,
             outcomes=[outcome for outcome in outcomes if outcome],
             crashes=[report for node in self.nodes for report in self.read_crashes(node)],
         )
+
+    def read_graphs(self, node):
+        """Returns the values of routine.GRAPHS by second, while the other replicas are paused."""
+        period = dict(
+            start=self.zero + routine.GRAPHS_FROM_S, end=self.zero + self.schedule.seconds, step=5
+        )
+        graphs = {}
+        with contextlib.ExitStack() as stack:
+            for other in set(self.replicas) - {node}:
+                stack.enter_context(other.paused())
+            for query in routine.GRAPHS:
+                parameters = urllib.parse.urlencode(dict(period, query=query))
+                status, body = node.scraping.request(
+                    f"/api/v1/query_range?{parameters}", timeout=30
+                )
+                result = json.loads(body)["data"]["result"] if status == 200 else []
+                points = result[0]["values"] if result else []
+                graphs[query] = {round(at - self.zero): float(value) for at, value in points}
+        return graphs
 
     def read_crashes(self, node):
         """Returns a report for each crash of a node's tocsin that the schedule did not cause."""
@@ -457,6 +500,13 @@ class Player:
             )
             lines.append(f"{subject.labels['alertname']}{{{labels}}} {subject.is_active(now):d}\n")
         return (500, b"") if fault and fault.node == node else (200, "".join(lines).encode())
+
+    def scrape_steady(self):
+        """Returns the status and the body of a scrape with the series of routine.RANGE_RULES."""
+        lines = [f"requests_total {100 * (time.time() - self.started_at):.0f}\n"]
+        lines += [f"run_seconds {max(self.now(), 0):.0f}\n"]
+        lines += ["backup_done 1\n"] if self.now() < 30 else []
+        return 200, "".join(lines).encode()
 
     def receive(self, node, path, message):
         """Returns the HTTP status for a webhook from a node, and records the message if it is
@@ -615,6 +665,30 @@ class Player:
 
     do_isolate = do_oneway = do_link = do_loss = do_partition
 
+    def make_routine_changes(self):
+        """Rolls out one change after the other, until shortly before the end of the run."""
+        self.sleep_until(0)
+        for change in self.schedule.draw_changes():
+            if "edit" in change:
+                self.unused.append(f"unused{len(self.unused)}")
+                self.write_rules()
+            for node in reversed(self.replicas):
+                began = self.now()
+                if began > self.schedule.seconds - 90:
+                    return
+                self.write_config(node)
+                if "reload" in change:
+                    node.reload(node.alerting)
+                else:
+                    node.stop(node.replica, wipe="replace" in change)
+                    node.start(node.replica)
+                is_ready = wait_for(lambda: node.alerting.request("/-/ready")[0] == 200, 180)
+                require(is_ready, f"replica {node.index} to be ready after a {change}")
+                self.changes.append(
+                    Operation(round(began), round(self.now()), change, node.index, None)
+                )
+                time.sleep(routine.MIN_READY_S)
+
     # Configuration
 
     def roll(self, op, role):
@@ -677,10 +751,11 @@ def main():
     threading.excepthook = lambda failure: abandon(*failure[:3])
     os.setsid()  # The player gets a share of the CPU like each of the programs.
 
-    paths, schedule_arguments = json.loads(sys.argv[1])
-    player = Player(paths, Schedule(*schedule_arguments))
+    side, paths, is_routine, schedule_arguments = json.loads(sys.argv[1])
+    kind = routine.RoutineSchedule if is_routine else Schedule
+    player = Player(paths, kind(*schedule_arguments))
     zero = float(input("ready\n"))
-    print(json.dumps(player.play(zero)), flush=True)
+    print(json.dumps(player.play(zero, has_routine_changes=side == "changed")), flush=True)
     os._exit(0)
 
 

@@ -5,6 +5,8 @@ Prometheus, and judges both sides alike.
 A seed in which tocsin is worse than upstream runs again with its operations two seconds later.
 The exit status is 0 unless an incident fails both times, tocsin crashes or reports a wrong outcome,
 or a run cannot be carried out. All other figures come from the first run.
+
+With --routine, both sides run tocsin, and one goes through routine changes. Any difference fails.
 docs/developers/internals/testing.md describes the test.
 """
 
@@ -22,9 +24,10 @@ import threading
 import time
 from pathlib import Path
 
+import routine
 from cluster import SetupError, require
 from judge import FAILURES, Side, check_outcomes, describe, judge
-from schedule import KINDS, TIMERS, Schedule
+from schedule import KINDS, TIMERS, Operation, Schedule
 
 PLAYER = Path(__file__).resolve().with_name("player.py")
 UNSHARE = "unshare --map-root-user --net --mount --pid --fork --mount-proc --kill-child".split()
@@ -52,6 +55,9 @@ Result = collections.namedtuple("Result", "schedule own upstream confirmed")
 def programs_by_side(opt):
     """Returns the program paths of the side under test, followed by those of the reference side."""
     upstream = dict(alertmanager=opt.alertmanager, prometheus=opt.prometheus)
+    if opt.routine:
+        sides = ("control" if opt.control else "changed", "untouched")
+        return dict.fromkeys(sides, dict(upstream, tocsin=opt.tocsin))
     if opt.control:
         return dict(control=upstream, upstream=upstream)
     return dict(tocsin=dict(upstream, tocsin=opt.tocsin), upstream=upstream)
@@ -69,7 +75,12 @@ def play(opt, schedule):
             homes[side] = Path(
                 tempfile.mkdtemp(prefix=f"{schedule.arguments[0]}-{side}-", dir=root)
             )
-            command = [*UNSHARE, sys.executable, PLAYER, json.dumps([programs, schedule.arguments])]
+            command = [
+                *UNSHARE,
+                sys.executable,
+                PLAYER,
+                json.dumps([side, programs, opt.routine, schedule.arguments]),
+            ]
             players[side] = stack.enter_context(
                 subprocess.Popen(
                     command,
@@ -96,10 +107,14 @@ def play(opt, schedule):
             require(output, f"the {side} cluster to finish the schedule")
             (homes[side] / "notifications.json").write_text(output)
             result = json.loads(output)
-            results[side] = Side(result["messages"], result["outcomes"], result["escalates"])
+            results[side] = Side(
+                result["messages"], result["outcomes"], result["escalates"], result["graphs"]
+            )
+            schedule.operations += (Operation(*change) for change in result["changes"])
             schedule.stalls += map(tuple, result["stalls"])
             schedule.crashes += result["crashes"]
-        require(results["upstream"].groups, "notifications from the upstream cluster")
+        _, reference = results
+        require(results[reference].groups, f"notifications from the {reference} cluster")
         return results
 
 
@@ -143,6 +158,29 @@ def run_seed(opt, seed):
     return Result(schedule, own, upstream, confirmed)
 
 
+def run_routine_seed(opt, seed):
+    """Prints the report of one seed of --routine, with the timeline of every difference. Returns
+    whether it has passed.
+    """
+    schedule = routine.RoutineSchedule(seed, opt.timers, opt.seconds, opt.without, attempt=0)
+    try:
+        sides = play(opt, schedule)
+    except SetupError as error:
+        print(f"seed {seed}: error: {error}", flush=True)
+        return False
+
+    counts, cases, differences = routine.judge(schedule, *sides.values())
+    restarts = sum("reload" not in op.kind for op in schedule.operations)
+    lines = [f"seed {seed}: {schedule}, {restarts} restarts, {len(schedule.stalls)} stalls"]
+    lines.append("  " + ", ".join(f"{counts[name]} {name}" for name in routine.FIGURES))
+    for verdict, case in cases:
+        lines += describe(verdict, case, sides)
+    lines += [f"  {text}" for text in differences + schedule.crashes]
+    print("\n".join(lines), flush=True)
+    has_failed = schedule.crashes or any(counts[name] for name in routine.FAILURES)
+    return counts["judged"] > 0 and not has_failed
+
+
 def print_table(title, side, results):
     """Prints a Markdown table with the totals of `side` and of upstream over these seeds."""
     if not results:
@@ -177,12 +215,13 @@ def parse_options():
         parser.add_argument(
             f"--{name}", metavar="PATH", type=os.path.abspath, default=path, required=not path
         )
-    parser.add_argument("--control", action="store_true", help="compare upstream with upstream")
-    parser.add_argument("--seeds", metavar="A-B,...", type=parse_seeds, default="1-12")
-    parser.add_argument("--jobs", type=int, default=4, help="the seeds to run at once")
+    parser.add_argument("--control", action="store_true", help="compare the reference with itself")
     parser.add_argument(
-        "--timers", choices=TIMERS, default="short", help="the intervals and timeouts"
+        "--routine", action="store_true", help="compare routine changes with an untouched cluster"
     )
+    parser.add_argument("--seeds", metavar="A-B,...", type=parse_seeds)
+    parser.add_argument("--jobs", type=int, default=4, help="the seeds to run at once")
+    parser.add_argument("--timers", choices=TIMERS, help="the intervals and timeouts")
     parser.add_argument("--seconds", type=int, help="the length of a schedule")
     parser.add_argument(
         "--without",
@@ -199,6 +238,8 @@ def parse_options():
     )
 
     opt = parser.parse_args()
+    opt.seeds = opt.seeds or parse_seeds("1-4" if opt.routine else "1-12")
+    opt.timers = opt.timers or ("default" if opt.routine else "short")
     if unknown := set(opt.without) - set(KINDS):
         parser.error(f"--without: unknown kind {min(unknown)}")
     usual = TIMERS[opt.timers].seconds
@@ -208,10 +249,8 @@ def parse_options():
     return opt
 
 
-def main():
-    opt = parse_options()
-    if opt.keep:
-        os.makedirs(opt.keep, exist_ok=True)
+def run_faults(opt):
+    """Runs the seeds with random faults, prints their totals and returns how many have passed."""
     with concurrent.futures.ThreadPoolExecutor(opt.jobs) as pool:
         results = list(filter(None, pool.map(lambda seed: run_seed(opt, seed), opt.seeds)))
 
@@ -221,13 +260,24 @@ def main():
 
     # A seed passes if at least one incident was judged, no failure recurred in the second run, and
     # no replica crashed or reported a wrong outcome.
-    passed = sum(
+    return sum(
         1
         for r in results
         if r.own["judged"] and not (r.confirmed or r.own["wrong outcomes"] or r.schedule.crashes)
     )
+
+
+def main():
+    opt = parse_options()
+    if opt.keep:
+        os.makedirs(opt.keep, exist_ok=True)
+    if opt.routine:
+        with concurrent.futures.ThreadPoolExecutor(opt.jobs) as pool:
+            passed = sum(pool.map(lambda seed: run_routine_seed(opt, seed), opt.seeds))
+    else:
+        passed = run_faults(opt)
     print(f"\n{passed} passed, {len(opt.seeds) - passed} failed")
-    return 0 if results and passed == len(opt.seeds) else 1
+    return 0 if passed == len(opt.seeds) else 1
 
 
 if __name__ == "__main__":

@@ -53,6 +53,7 @@ KINDS = (
     "clock",
     "hourly",
     "extensions",
+    "ranges",
     *(kind for kinds, _ in LANES for kind in kinds),
 )
 
@@ -94,6 +95,8 @@ class Schedule:
     spare for scaling up. Leaving out the kinds in `without` does not change the rest of the
     schedule. Each `attempt` has its operations two seconds later.
     """
+
+    has_ranges = False  # See routine.py.
 
     def __init__(self, seed, timers, seconds, without, attempt):
         rng = random.Random(f"twin {seed}")

@@ -1,0 +1,168 @@
+"""The scenario of routine changes: two clusters of three get the same input. Nobody touches one,
+and the other is reloaded, restarted, edited and given empty disks without pause.
+
+No change excuses a difference. The checks allow only for the phase of timers and scrapes.
+"""
+
+import collections
+import random
+
+from judge import Case, count_duplicates
+from schedule import CHANNELS, Schedule, overlaps
+
+# "edit" adds a receiver and a rule that no alert uses, and "replace" empties the disk.
+CHANGES = ("reload", "reload+edit", "restart", "restart+edit", "replace", "replace+edit")
+MIN_READY_S = 10  # As in the chart, a rollout continues when a replica has been ready for so long.
+
+FAILURES = ("lost", "late", "open", "unrepeated", "unescalated")
+FAILURES += ("false page", "false resolution", "false step", "other alert", "wrong graph")
+FIGURES = ("incidents", "paged", "judged", *FAILURES, "omitted resolution", "duplicates")
+
+# A combined cluster also scrapes counters that rise steadily, and a series that ends early in the
+# run. Neither alert fires unless a replica lacks samples.
+GRAPHS = ("sum(rate(requests_total[5m]))", "requests:rate5m")
+GRAPHS_FROM_S, GRAPH_TOLERANCE = 330, 0.02
+STEADY_TARGETS = 8
+RANGE_RULES = [
+    dict(record=GRAPHS[1], expr=GRAPHS[0]),
+    dict(
+        alert="LowTraffic",
+        expr=f"{GRAPHS[1]} < {90 * STEADY_TARGETS} and on() run_seconds > {GRAPHS_FROM_S}",
+    ),
+    dict(alert="NoBackup", expr="absent_over_time(backup_done[1d]) and on() run_seconds > 0"),
+]
+
+
+class RoutineSchedule(Schedule):
+    """An even seed has combined servers. An odd one has a Prometheus pair that is left alone."""
+
+    def __init__(self, seed, timers, seconds, without, attempt):
+        # The design resolves the alerts of these two sources only while one replica keeps running.
+        omitted = [*without, "balanced", "lapsing", "clock", "window"]
+        super().__init__(seed, timers, seconds, omitted, attempt)
+        self.arguments = [seed, timers, seconds, without, attempt]
+        self.layout = "split" if seed % 2 else "combined"
+        self.count, self.alertmanagers, self.has_one_url = 3, [], False
+        self.extensions = "extensions" not in without
+        self.has_ranges = self.layout == "combined" and "ranges" not in without
+        self.operations = []  # A run adds the changes, whose times depend on the replicas.
+
+        # Alerting-only replicas with different configurations share no alerts, so they cannot hand
+        # their state to an empty disk.
+        self.changes = [
+            change
+            for change in CHANGES
+            if not set(change.split("+")) & set(without)
+            and (self.layout, change) != ("split", "replace+edit")
+        ]
+
+    def draw_changes(self):
+        """Yields changes without end, each kind equally often."""
+        rng = random.Random(f"routine {self.arguments[0]}")
+        while True:
+            yield from rng.sample(self.changes, len(self.changes))
+
+    def outages(self, subject):
+        return self.stalls
+
+
+class RoutineCase(Case):
+    """Adds the checks for unwanted notifications, up to the alert's next incident."""
+
+    def copy_allowance(self, closed):
+        return 0
+
+    def changes_to(self, side, status, channel=None):
+        """Returns the times at which the alert got this status at a side's receiver."""
+        times = self.times(side, status, self.start, self.next_start, channel)
+        return [t for t in times if self.last(side, t, channel).status != status]
+
+    def is_certain(self, periods, moment):
+        """Returns whether one of the periods applies at a moment, whatever the phase of scrapes."""
+        slack = max(alert.slack for alert in self.schedule.alerts)
+        return any(start + slack < moment < end - 1 for start, end in periods)
+
+    def check_false_page(self, own, other):
+        """A page is false while the alert is pending, has ended or is muted."""
+        quiet = [*self.mutes, (self.end, self.next_start)]
+        for moment in self.changes_to(own, "firing"):
+            is_pending = (
+                self.start + self.subject.slack < moment < self.start + self.subject.wait - 1
+            )
+            alike = self.times(
+                other, "firing", moment - self.subject.slack, moment + self.subject.slack
+            )
+            if (is_pending or self.is_certain(quiet, moment)) and not alike:
+                return "false page"
+        return None
+
+    def check_false_resolution(self, own, other):
+        """With mute_action, the pager also gets a resolution for an alert that has become muted."""
+        for moment in self.changes_to(own, "resolved"):
+            is_firing = self.is_certain([(self.start + self.subject.wait, self.end)], moment)
+            if is_firing and not self.is_disturbed(moment - self.tolerance, moment):
+                return "false resolution"
+        return None
+
+    def check_false_step(self, own, other):
+        """A step is false after an acknowledgement, or before its time in a new incident."""
+        steps = self.changes_to(own, "firing", "manager") if self.channel == "pager" else []
+        acks = self.times(own, "acknowledged", self.start, self.end, "ack")
+        fires_at = self.start + self.subject.wait
+        is_new = self.last(own, fires_at).status != "firing" and not self.is_disturbed(0, fires_at)
+        for moment in steps:
+            is_early = is_new and fires_at < moment < fires_at + self.schedule.escalate_after - 1
+            if is_early or (acks and acks[0] + 3 < moment):
+                return "false step"
+        return None
+
+    def check_omitted_resolution(self, own, other):
+        """Counts a muted alert that only the other side has resolved. It has left the log entry of
+        its group, so its resolution depends on the phase, and is omitted after a restart.
+        """
+        statuses = [self.last(side, self.next_start).status for side in (own, other)]
+        was_muted = overlaps(self.mutes, self.start, self.end + self.tolerance)
+        return "omitted resolution" if was_muted and statuses == ["firing", "resolved"] else None
+
+    def verdicts(self, own, other):
+        checks = [getattr(self, name) for name in dir(self) if name.startswith("check_")]
+        return [check(own, other) for check in checks]
+
+
+def compare_graphs(own, other):
+    """Yields a description of each graph of a replica that differs from the other cluster's."""
+    for node, graphs in enumerate(own.graphs):
+        for query, points in graphs.items():
+            wrong = [
+                f"{points.get(moment)} instead of {expected:.0f} at {moment}"
+                for moment, expected in other.graphs[node][query].items()
+                if abs(points.get(moment, 0) - expected) > GRAPH_TOLERANCE * expected
+            ]
+            if wrong or not points:
+                yield f"{query} on replica {node} has {len(wrong)} wrong points: {wrong[:5]}"
+
+
+def judge(schedule, own, other):
+    """Judges the side `own` by `other`. Returns a Counter of FIGURES, the verdict and the Case of
+    each incident that differs, and a description of each other difference.
+    """
+    counts = collections.Counter(duplicates=count_duplicates(schedule, own))
+    cases = []
+    for subject in schedule.alerts:
+        for channel in (channel for channel, label in CHANNELS.items() if label in subject.labels):
+            for incident in subject.incidents:
+                case = RoutineCase(schedule, subject, channel, *incident)
+                verdicts = case.verdicts(own, other)
+                counts.update(verdicts, incidents=1, paged=bool(case.pages(own)))
+                counts["judged"] += bool(case.check_page(own, other))
+                cases += [(verdict, case) for verdict in verdicts if verdict in FIGURES]
+
+    # These receivers get the built-in alerts, those of RANGE_RULES, and the fallbacks.
+    others = [
+        f"{name} was sent to {channel} at {notices[0].time} by replica {notices[0].node}"
+        for (channel, name), notices in own.notices.items()
+        if channel in ("other", "spare") and notices and not other.notices.get((channel, name))
+    ]
+    graphs = list(compare_graphs(own, other))
+    counts.update({"other alert": len(others), "wrong graph": len(graphs)})
+    return counts, cases, others + graphs
