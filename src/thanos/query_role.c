@@ -710,12 +710,11 @@ static bool start_endpoints(void *arg, struct err *err)
                                 .timeout_ms = options->timeout_ms,
                                 .idle_timeout_ms = options->response_timeout_ms,
                                 .selector_labels = role->selector_labels,
-                                .replica_labels =
-                                    role_split_lists(role->context.arena, &options->replica_labels),
                                 .exemplars_abort = !options->exemplar_partial,
                                 .by_interval = !str_eq(options->dedup_func, STR("penalty")) };
     role->defaults =
-        (struct query_defaults){ .replica_labels = role->view.replica_labels,
+        (struct query_defaults){ .replica_labels = role_split_lists(role->context.arena,
+                                                                    &options->replica_labels),
                                  .partial = options->partial,
                                  .auto_downsampling = options->auto_downsampling,
                                  .instant_resolution_ms = options->instant_resolution_ms };

@@ -115,9 +115,8 @@ def test_querier_deduplicates_ha_pair_and_reports_missing_store():
         assert process.stop() == 0, process.output()
 
 
-def test_lost_endpoint_warns_and_fails_strict_queries():
-    """The store of server a dies. A query without partial responses then fails, unless b counts as
-    a replica of a or the query selects only b."""
+def test_lost_endpoint_warns_and_fails_queries_only_if_strict():
+    """The store of server a dies. As in Thanos, rules must still be able to alert on server b."""
 
     def store_of(name):
         config = {"type": "FILESYSTEM", "config": {"directory": make_bucket(2, servers=(name,))}}
@@ -136,9 +135,8 @@ def test_lost_endpoint_warns_and_fails_strict_queries():
     lost, healthy = store_of("a"), store_of("b")
     flags = [f"--endpoint=127.0.0.1:{store.grpc}" for store in (lost, healthy)]
     default = role("query", *flags)
-    timed_out = role("query", *flags, "--store.unhealthy-timeout=1s")
-    replicated = role("query", *flags, "--query.replica-label=server")
-    queriers = default, timed_out, replicated
+    strict = role("query", f"--endpoint-strict=127.0.0.1:{lost.grpc}", flags[1])
+    queriers = default, strict
     wait_for(
         "both stores",
         lambda: all(errors(q) == [False, False] for q in queriers),
@@ -155,8 +153,8 @@ def test_lost_endpoint_warns_and_fails_strict_queries():
     )
     for querier in queriers:
         assert str(lost.grpc) in send_request(querier, "m", START)["warnings"][0]
-    assert [strict_status(querier) for querier in queriers] == [422, 422, 200]
-    assert strict_status(default, 'm{server="b"}') == 200
+    assert [strict_status(querier) for querier in queriers] == [200, 422]
+    assert strict_status(strict, 'm{server="b"}') == 200
 
 
 def gateway(*more):

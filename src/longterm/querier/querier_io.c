@@ -114,47 +114,6 @@ static bool should_query(const struct view_querier *querier, const struct endpoi
            maxt >= endpoint->info.mint;
 }
 
-/* Returns whether a healthy endpoint has data with these external labels, apart from the replica
- * labels, up to maxt. The start is not compared, because replicas rarely agree on it. */
-static bool has_replica(const struct view_querier *querier, struct labels external, int64_t maxt)
-{
-    struct str_list ignored = querier->storage->options.replica_labels;
-    if (ignored.n == 0)
-        ignored = querier->storage->view->replica_labels;
-
-    struct arena scratch;
-    arena_init(&scratch, ARENA_NO_LIMIT);
-    external = labels_without(&scratch, external, ignored);
-    bool found = false;
-    for (size_t i = 0; !found && i < querier->endpoints->n; i++) {
-        const struct endpoint *other = &querier->endpoints->v[i];
-        if (other->error.n || !other->info.has_store || other->info.maxt < maxt)
-            continue;
-        for (size_t k = 0; !found && k < other->info.spans_count; k++)
-            found =
-                labels_eq(external, labels_without(&scratch, other->info.spans[k].labels, ignored));
-    }
-    arena_deinit(&scratch);
-    return found;
-}
-
-/* Returns whether an unhealthy endpoint fails a request that forbids partial responses. It does
- * unless a replica has its data, which only the labels that it has announced can show. */
-static bool is_required(const struct view_querier *querier, const struct endpoint *lost,
-                        const struct store_request *request)
-{
-    if (lost->strict || !lost->known || !lost->expected)
-        return lost->strict;
-
-    for (size_t i = 0; i < lost->info.spans_count; i++) {
-        const struct labels external = lost->info.spans[i].labels;
-        if (matchers_allow_external(&request->matchers, external) &&
-            !has_replica(querier, external, min_i64(request->maxt, lost->info.maxt)))
-            return true;
-    }
-    return lost->info.spans_count == 0;
-}
-
 /* ---- sending requests ---- */
 
 /* Reports a failed store as a warning or, if partial responses are disabled, fails. */
@@ -226,10 +185,9 @@ static bool prepare_calls(struct view_querier *querier, enum store_method method
             continue;
 
         /* fanout_call() reports the health check's error for an unhealthy endpoint. Without partial
-         * responses, one that is not required must not even cause a warning, because a Thanos
+         * responses, one that is not strict must not even cause a warning, because a Thanos
          * querier above this one would turn it into an error. */
-        if (endpoint->error.n && !querier->storage->options.partial &&
-            !is_required(querier, endpoint, request))
+        if (endpoint->error.n && !querier->storage->options.partial && !endpoint->strict)
             continue;
         out->endpoints[out->n] = endpoint;
         out->calls[out->n++] =

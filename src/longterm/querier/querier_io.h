@@ -21,8 +21,7 @@ struct view {
     int64_t timeout_ms;      /* The timeout of a request to the stores. */
     int64_t idle_timeout_ms; /* How long a store may send nothing; 0 means no limit. */
     bool by_interval;        /* Deduplicate by interval instead of by penalty (see dedup.h). */
-    struct str_list replica_labels; /* The default of view_options.replica_labels. */
-    struct labels selector_labels;  /* See selectors.h. */
+    struct labels selector_labels; /* See selectors.h. */
     bool exemplars_abort; /* A failed store fails an exemplar query instead of causing a warning. */
 };
 
