@@ -77,6 +77,12 @@ int64_t alert_report_stale_ms(const struct alert_report *report)
     return min_i64(lifetime_ms, ALERT_STALE_MS_MAX);
 }
 
+/* Returns when the stale period of a copy ends, if it begins at the expiry. */
+static wall_ms stale_end_of(const struct alert_report *report)
+{
+    return wire_time_to_ms(report->ends_at) + alert_report_stale_ms(report);
+}
+
 static struct wire_time earlier_time(struct wire_time a, struct wire_time b)
 {
     return wire_time_cmp(a, b) < 0 ? a : b;
@@ -397,8 +403,7 @@ static bool add_report(struct alert_reports **address, struct wire_time now, wal
 
         /* A rule's report from before the start is like one from this replica's disk (rule 5). */
         if (!report.resolved && report.group && wire_time_to_ms(report.updated_at) < started_at)
-            set->local.stale_until =
-                wire_time_to_ms(report.ends_at) + alert_report_stale_ms(&report);
+            set->local.stale_until = stale_end_of(&report);
     }
 
     /* Keep a resolution until the reports that it supersedes have expired, or a peer could make the
@@ -645,6 +650,8 @@ static bool apply_event(struct alert_reports **address, struct wire_time now, wa
         return false;
     case ALERT_ORPHANED:
         local->is_orphan = true;
+        local->stale_until =
+            max_i64(local->stale_until, stale_end_of(alert_reports_newest(*address)));
         return true;
     case ALERT_CLOCK_SET_BACK:
         correct_clock(*address, now);
@@ -674,7 +681,7 @@ bool alert_reports_apply(struct alert_reports **address, struct wire_time now, w
 {
     const bool was_resolved = alert_reports_state(*address, now) == ALERT_RESOLVED;
 
-    /* An orphan that has expired is forgotten (rule 6), also when the journal is replayed. */
+    /* An orphan is forgotten after its stale period (rule 6), also when the journal is replayed. */
     const bool is_report =
         event->kind == ALERT_POSTED || event->kind == ALERT_SHARED || event->kind == ALERT_RESTORED;
     if (is_report && was_resolved && (*address)->local.is_orphan)

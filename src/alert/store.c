@@ -527,15 +527,9 @@ static void detect_orphan(struct alert_store *store, struct wire_time now, struc
 enum alert_end alert_store_classify_end(const struct alert_store *store,
                                         const struct alert_slot *slot)
 {
-    const struct alert_local *local = &slot->reports->local;
-    if (local->is_orphan)
+    if (slot->reports->local.is_orphan)
         return ALERT_END_FORGOTTEN;
-
-    const struct alert_report *newest = alert_reports_newest(slot->reports);
-    const bool only_peer_got_it = newest->resolved && newest->is_copy &&
-                                  local->received_at < wire_time_to_ms(newest->ends_at);
-    return only_peer_got_it || !alert_store_was_received(store, slot) ? ALERT_END_COPY
-                                                                      : ALERT_END_ORIGINAL;
+    return predates_gap(store, slot) ? ALERT_END_COPY : ALERT_END_ORIGINAL;
 }
 
 /* ---- Updates ---- */

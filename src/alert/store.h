@@ -222,8 +222,10 @@ bool alert_store_was_received(const struct alert_store *store, const struct aler
 
 /* What a flush may do with a resolved alert. The rules are those of internals/alert-status.md. */
 enum alert_end {
-    ALERT_END_ORIGINAL, /* Alertmanager would have this end too. */
-    ALERT_END_COPY, /* It is sent only to integrations that have the alert as firing (rule 8). */
+    ALERT_END_ORIGINAL, /* It is sent like an end that this replica received. */
+    /* It is from before a restart or the loss of a peer, and is sent only to integrations that have
+     * the alert as firing (rule 8). */
+    ALERT_END_COPY,
     ALERT_END_FORGOTTEN, /* It is not sent (rule 6). */
 };
 enum alert_end alert_store_classify_end(const struct alert_store *store,

@@ -50,8 +50,9 @@ inhibit_rules: [{source_matchers: [alertname=I], target_matchers: [alertname=A],
 class Side:
     """The servers of one program, and their receiver.
 
-    `changes` has the notifications of each sequence that changed its firing alerts, in the form
-    "2: A0 resolved, B2 firing". The step comes first, and each name is followed by its annotation.
+    `changes` has the notifications of each sequence that changed its firing alerts or resolved an
+    open one, in the form "2: A0 resolved, B2 firing". The step comes first, and each name is
+    followed by its annotation.
     """
 
     def __init__(self, program, replicas):
@@ -61,6 +62,7 @@ class Side:
         self.failing_once = set()
         self.changes = collections.defaultdict(list)
         self.firing = collections.defaultdict(set)
+        self.open = collections.defaultdict(set)  # Notified and not yet resolved, even if muted.
         self.sink = Sink(respond=lambda n, path, body: self.receive(json.loads(body)))
         config = SEQUENCES_CONFIG % self.sink.url
         if replicas == 1:
@@ -89,13 +91,14 @@ class Side:
         firing = {name for name, a in alerts.items() if a["status"] == "firing"}
         with self.sink.lock:
             before, self.firing[sequence] = self.firing[sequence], firing
-            if firing != before:
+            if firing != before or self.open[sequence] & (alerts.keys() - firing):
                 listed = ", ".join(
                     f"{name}{a['annotations']['step']} {a['status']}"
                     for name, a in sorted(alerts.items())
-                    if name in before | firing
+                    if name in self.open[sequence] | firing
                 )
                 self.changes[sequence].append(f"{self.step}: {listed}")
+            self.open[sequence] = self.open[sequence] - alerts.keys() | firing
         return 200
 
     def apply(self, sequence, event):

@@ -524,7 +524,7 @@ void notify_hold_open_alerts(struct stage_call *call, const struct delivery *del
 }
 
 /* Returns the state in which the delivery would now send alert i, or ALERT_STALE to leave it out.
- * An alert that does not page, and the copy of a resolution, go only to an integration that has the
+ * An alert that does not page, and an ALERT_END_COPY, go only to an integration that has the
  * alert as firing. */
 static enum alert_state state_to_send(const struct delivery *delivery, size_t i,
                                       const struct nflog_entry *entry)
@@ -587,15 +587,20 @@ static void rebuild_lists(struct stage_call *call, struct delivery *delivery,
 }
 
 /* Returns the time before which a notification of a firing alert does not count: the start of a new
- * incident, or for the route's own receiver the end of a postponement of the steps. */
+ * incident, or for the route's own receiver the time at which its steps started again. */
 static wall_ms notified_again_from(const struct notify_flush *flush,
                                    const struct notify_alert *alert)
 {
     const struct alert_route *state =
         alert_incident_route(&alert->slot->reports->incident, flush->state_id);
-    if (flush->select || !state->postponed_step || !alert_period_is_open(state->steps))
+    if (flush->select || !state->steps.closed_at || !alert_period_is_open(state->steps))
         return alert->reopened_at;
-    return max_i64(alert->reopened_at, state->steps.began_at);
+
+    /* A peer may have notified a new incident before this replica started its steps. */
+    const wall_ms started_at = state->postponed_step
+                                   ? state->steps.began_at
+                                   : min_i64(state->steps.began_at, alert->slot->began_at);
+    return max_i64(alert->reopened_at, started_at);
 }
 
 /* Returns the firing alerts of an entry, without those that the delivery has to notify again. The
