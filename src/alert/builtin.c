@@ -51,6 +51,9 @@ static const struct definition {
     [BUILTIN_CONFIG_INVALID] = { "TocsinConfigInvalid", "critical",
                                  "A component could not load its configuration",
                                  "tocsin_config_load_successful", .resolves_at_once = true },
+    [BUILTIN_DELIVERY_DIFFERS] = { "TocsinDeliveryDiffers", "critical",
+                                   "The notification settings differ from those of a peer",
+                                   "tocsin_cluster_differing_peers", .resolves_at_once = true },
 };
 
 static const struct definition notifications_failing = {
@@ -74,7 +77,8 @@ struct builtin_alerts {
     struct builtin_options options;
     struct state states[BUILTIN_ALERTS_MAX]; /* One for each kind, and then those of receivers. */
     uint64_t failures, alerts_rejected;      /* The counts at the previous evaluation. */
-    bool is_recovering; /* The metrics process has not been ready since its last failure. */
+    bool is_recovering;    /* The metrics process has not been ready since its last failure. */
+    mono_ms differs_since; /* MONO_NEVER while all sharing peers deliver alike. */
     mono_ms send_at;
 };
 
@@ -82,6 +86,7 @@ struct builtin_alerts *builtin_alerts_new(const struct builtin_options *options)
 {
     struct builtin_alerts *alerts = MEM_NEW(struct builtin_alerts);
     alerts->options = *options;
+    alerts->differs_since = MONO_NEVER;
     return alerts;
 }
 
@@ -172,6 +177,7 @@ static struct str describe_metrics_process(const struct builtin_alerts *alerts,
 
 /* Returns the conditions that the main process observes itself. */
 static struct builtin_conditions main_process_conditions(const struct builtin_alerts *alerts,
+                                                         mono_ms now,
                                                          const struct builtin_inputs *inputs,
                                                          struct arena *arena)
 {
@@ -186,6 +192,12 @@ static struct builtin_conditions main_process_conditions(const struct builtin_al
                          "The memory has no room for more alerts. Alerts rejected since the "
                          "server started: %llu.",
                          (unsigned long long)inputs->alerts_rejected);
+    if (!mono_before(now, mono_add(alerts->differs_since, BUILTIN_ROLLOUT_MS_MAX)))
+        conditions.text[BUILTIN_DELIVERY_DIFFERS] =
+            STR("The replicas share their alerts, but have had different routes, receivers, "
+                "inhibition rules, time intervals or templates for 15 minutes. An alert may reach "
+                "the receivers of only one of them. Finish the rollout, or use "
+                "--no-cluster.share-alerts if the sites differ on purpose.");
     if (inputs->safe_mode)
         conditions.text[BUILTIN_SAFE_MODE] =
             STR("The server has set its stored alerts aside, and exchanges none with its peers.");
@@ -340,7 +352,9 @@ size_t builtin_alerts_evaluate(struct builtin_alerts *alerts, mono_ms now, struc
                                const struct builtin_inputs *inputs, struct arena *arena,
                                struct alert_spec out[BUILTIN_ALERTS_MAX])
 {
-    const struct builtin_conditions observed = main_process_conditions(alerts, inputs, arena);
+    alerts->differs_since =
+        inputs->delivery_differs ? mono_min(alerts->differs_since, now) : MONO_NEVER;
+    const struct builtin_conditions observed = main_process_conditions(alerts, now, inputs, arena);
     alerts->is_recovering =
         !inputs->metrics_ready && (alerts->is_recovering || inputs->failures > alerts->failures);
     alerts->failures = inputs->failures;

@@ -30,6 +30,7 @@ enum builtin_kind {
     BUILTIN_DISK_NEARLY_FULL,
     BUILTIN_STORAGE_NOT_WRITABLE,
     BUILTIN_CONFIG_INVALID,
+    BUILTIN_DELIVERY_DIFFERS,
     BUILTIN_KINDS
 };
 
@@ -73,6 +74,7 @@ struct builtin_inputs {
     /* The Alertmanager component. */
     struct str sender_failure; /* Describes one since the last evaluation, or is empty. */
     uint64_t alerts_rejected;  /* The number since the server started. */
+    bool delivery_differs;     /* A peer shares alerts, but delivers them differently. */
     bool safe_mode;
     bool storage_nearly_full, storage_not_writable, alerts_exceed_volume;
     struct builtin_failing_receivers failing;
@@ -82,6 +84,9 @@ struct builtin_inputs {
 
 /* A metrics process that has never failed may take this long to start without an alert. */
 #define BUILTIN_STARTUP_MS_MAX (15 * 60 * 1000)
+
+/* Replicas may deliver differently for this long without an alert, as they do during a rollout. */
+#define BUILTIN_ROLLOUT_MS_MAX (15 * 60 * 1000)
 
 /* Firing alerts are sent again at this interval, and expire after the lifetime if they are not. */
 #define BUILTIN_RESEND_MS   15000

@@ -39,6 +39,8 @@ static const struct metric_desc replica_metrics[] = {
     PEERS_METRIC(GOSSIP_SHARING_CONFIG_DIFFERS, "different-configuration"),
     PEERS_METRIC(GOSSIP_SHARING_DISABLED, "disabled"),
     PEERS_METRIC(GOSSIP_SHARING_UNSUPPORTED, "unsupported"),
+    METRIC(GAUGE, struct replica_stats, differing_peers, "tocsin_cluster_differing_peers",
+           "Combined servers that share alerts with this one, but deliver them differently."),
     METRIC(GAUGE, struct replica_stats, tcp_fallback_peers, "tocsin_cluster_tcp_fallback_peers",
            "Members that do not respond to UDP, so that messages to them are sent over TCP."),
     PROBLEM_METRIC(GOSSIP_PROBLEM_ADDRESS, "address"),

@@ -240,6 +240,10 @@ struct replica_view {
 /* Returns the current view, which is valid until the next step. */
 const struct replica_view *replica_view(const struct replica *replica);
 
+/* Returns true if a peer that shares alerts with this replica delivers them differently. May be
+ * called on any thread. */
+bool replica_delivery_differs(const struct replica *replica);
+
 /* The status of one replica, as it last reported it. */
 struct replica_status {
     struct str name, address;

@@ -52,6 +52,7 @@ struct replica_stats {
     struct gauge phase[REPLICA_ACTIVE + 1], clock_skew_seconds;
     struct counter syncs, messages_dropped, messages_mistimed;
     struct gauge peers[GOSSIP_SHARING_ACTIVE + 1], tcp_fallback_peers, problems[GOSSIP_PROBLEMS];
+    struct gauge differing_peers;
 };
 
 struct replica {

@@ -3,8 +3,7 @@
  * the dispatcher uses to decide when it sends.
  *
  * It also decides what the replica shares with each peer, from the metadata of both
- * (gossip/meta.h). A peer that delivers differently gets no alerts. The gossip side applies the
- * same rule to each message that carries alerts. */
+ * (gossip/meta.h). The gossip side applies the same rule to each message that carries alerts. */
 #include "cluster/replica_int.h"
 
 #include "base/mem.h"
@@ -20,7 +19,8 @@ void replica_announce(struct replica *replica, uint64_t delivery_hash)
         .hostname = replica->options.hostname,
         .capabilities = GOSSIP_CAPABILITIES,
         .delivery_hash = delivery_hash ? delivery_hash : 1, /* 0 means none. */
-        .sharing_disabled = replica->options.sharing_disabled || replica->options.safe_mode
+        .sharing_disabled = replica->options.sharing_disabled || replica->options.safe_mode,
+        .is_combined = replica->options.engine.dispatch.is_combined,
     };
 
     /* If the metadata has changed, the gossip side responds with a new view. */
@@ -126,8 +126,9 @@ static void store_view(struct replica *replica, struct replica_message *message)
     memcpy(replica->view.problems, view->problems, sizeof view->problems);
 }
 
-static void update_gauges(struct replica *replica)
+static void update_gauges(struct replica *replica, const struct peer_view *view)
 {
+    size_t differing_peers = 0;
     size_t peers[ARRAY_LEN(replica->stats.peers)] = { 0 }, tcp_fallback_peers = 0;
     for (size_t i = 0; i < replica->view.members_count; i++) {
         const struct replica_member *member = &replica->view.members[i];
@@ -135,11 +136,15 @@ static void update_gauges(struct replica *replica)
             peers[member->sharing]++;
         if (member->tcp_fallback)
             tcp_fallback_peers++;
+        if (member->sharing == GOSSIP_SHARING_ACTIVE && i != view->position &&
+            gossip_meta_differs(&replica->meta, &view->members[i].meta))
+            differing_peers++;
     }
 
     for (size_t i = 0; i < ARRAY_LEN(peers); i++)
         gauge_set(&replica->stats.peers[i], (double)peers[i]);
     gauge_set(&replica->stats.tcp_fallback_peers, (double)tcp_fallback_peers);
+    gauge_set(&replica->stats.differing_peers, (double)differing_peers);
     for (size_t i = 0; i < GOSSIP_PROBLEMS; i++)
         gauge_set(&replica->stats.problems[i], replica->view.problems[i].n > 0);
 }
@@ -165,7 +170,7 @@ void replica_view_changed(struct replica *replica, struct replica_message *messa
 {
     const struct peer_view *view = &message->view;
     store_view(replica, message);
-    update_gauges(replica);
+    update_gauges(replica, view);
     if (view->members_count == 0)
         return;
 
@@ -206,6 +211,11 @@ void replica_stand_alone(struct replica *replica)
 const struct replica_view *replica_view(const struct replica *replica)
 {
     return &replica->view;
+}
+
+bool replica_delivery_differs(const struct replica *replica)
+{
+    return gauge_get(&replica->stats.differing_peers) > 0;
 }
 
 void replica_members_deinit(struct replica *replica)

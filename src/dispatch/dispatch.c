@@ -362,6 +362,9 @@ static void on_config(struct dispatch *dispatcher, const struct dispatch_config 
 /* Replaces the active configuration with the next one, whose references it takes over. */
 static void activate_config(struct dispatch *dispatcher, struct notify_out *out)
 {
+    dispatcher->reloaded_only_metrics =
+        dispatcher->options.is_combined && dispatcher->config.routes &&
+        dispatcher->config.delivery_hash == dispatcher->next.config.delivery_hash;
     retire_groups(dispatcher, out);
     free_config_state(dispatcher);
 

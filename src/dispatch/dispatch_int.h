@@ -166,6 +166,7 @@ struct dispatch {
 
     /* The configuration and the state that is derived from it. */
     struct dispatch_config config;
+    bool reloaded_only_metrics; /* A combined server's last reload left the delivery unchanged. */
     struct inhibitor *inhibitor;
     struct router *router;
     struct map64 *by_route; /* Per route, maps the fingerprint of group labels to the group. */

@@ -12,9 +12,9 @@
  *   does not relay Parts of that size, so a burst is not multiplied by the number of members.
  * - Messages under tocsin's keys go only to tocsin members, in packets or batched under BATCH_KEY
  *   over TCP.
- * - Messages that carry alerts go only to members in the local node's sharing group (meta.h). The
- *   sender's view of a member can be out of date, so the key on the wire ends in the group, and the
- *   receiver ignores any other group than its own.
+ * - Messages that carry alerts go only to members that share alerts (meta.h). The sender's view of
+ *   a member can be out of date, so the key on the wire ends in the sender's delivery hash. Only a
+ *   combined server accepts another hash than its own.
  * - A member that does not respond to UDP (probe.c) gets a copy of each packet's messages over TCP.
  *   The packet is still sent, because TCP may be the protocol that is blocked.
  *
@@ -54,7 +54,8 @@ static bool in_audience(const struct gossip *gossip, const struct node *node,
                         enum audience audience)
 {
     if (audience == AUDIENCE_SHARING)
-        return node->sharing_group != 0 && node->sharing_group == gossip->self->sharing_group;
+        return gossip_meta_sharing(&node->decoded_meta, &gossip->self->decoded_meta) ==
+               GOSSIP_SHARING_ACTIVE;
     return audience == AUDIENCE_ALL || node->tocsin;
 }
 
@@ -66,11 +67,12 @@ static struct str wire_key(const struct gossip *gossip, struct str key,
         return key;
     snprintf(text, WIRE_KEY_BYTES_MAX + 1, "%.*s@%016llx",
              STR_ARG(str_sub(key, 0, GOSSIP_NAME_BYTES_MAX)),
-             (unsigned long long)gossip->self->sharing_group);
+             (unsigned long long)gossip->self->decoded_meta.delivery_hash);
     return str_c(text);
 }
 
-/* Reverses wire_key(). Returns false if the message is meant for another sharing group. */
+/* Reverses wire_key(). Returns false if the message is from a node that delivers differently.
+ * A combined server relies on the sender to address only the nodes that it shares alerts with. */
 static bool accept_key(const struct gossip *gossip, struct str *key)
 {
     char text[WIRE_KEY_BYTES_MAX + 1];
@@ -79,7 +81,9 @@ static bool accept_key(const struct gossip *gossip, struct str *key)
         return true;
 
     *key = str_sub(received, 0, str_find_byte(received, '@'));
-    return gossip->self->sharing_group != 0 && str_eq(received, wire_key(gossip, *key, text));
+    return in_audience(gossip, gossip->self, AUDIENCE_SHARING) &&
+           (gossip->self->decoded_meta.is_combined ||
+            str_eq(received, wire_key(gossip, *key, text)));
 }
 
 /* ---- receiving ---- */

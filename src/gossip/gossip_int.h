@@ -117,10 +117,10 @@ struct node {
     uint8_t udp_probes_missing;
     uint16_t meta_bytes;
     uint32_t incarnation;
-    uint32_t index;         /* The index in gossip->nodes. */
-    char *meta;             /* Owned, unless it is shared with gossip->self. */
-    mono_ms changed_at;     /* The time of the last state change. */
-    uint64_t sharing_group; /* See gossip_meta_sharing_group(). */
+    uint32_t index;                  /* The index in gossip->nodes. */
+    char *meta;                      /* Owned, unless it is shared with gossip->self. */
+    mono_ms changed_at;              /* The time of the last state change. */
+    struct gossip_meta decoded_meta; /* Without the host name. */
     struct node_extra *extra;
     char name[];
 };
@@ -387,7 +387,7 @@ struct node_extra *node_extra(struct node *node);
 /* Adds a record for a new name at a random position. It is GOSSIP_GONE until its first
  * transition. */
 struct node *node_add(struct gossip *gossip, struct str name);
-/* Stores a copy of the node's metadata and derives node->tocsin and node->sharing_group from it. */
+/* Stores a copy of the node's metadata and derives node->tocsin and node->decoded_meta from it. */
 void node_set_meta(struct gossip *gossip, struct node *node, struct str meta);
 typedef bool node_filter(const struct gossip *gossip, const struct node *node, const void *arg);
 /* Stores up to `wanted` distinct random nodes that pass the filter in `picked`, and returns their

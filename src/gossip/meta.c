@@ -4,7 +4,13 @@
 
 #include "base/wire/pb.h"
 
-enum { FIELD_CAPABILITIES = 1, FIELD_DELIVERY_HASH = 2, FIELD_SHARING_DISABLED = 3, FIELDS };
+enum {
+    FIELD_CAPABILITIES = 1,
+    FIELD_DELIVERY_HASH = 2,
+    FIELD_SHARING_DISABLED = 3,
+    FIELD_IS_COMBINED = 4,
+    FIELDS
+};
 
 const char *gossip_capability_name(uint64_t bit)
 {
@@ -40,6 +46,8 @@ void gossip_meta_encode(struct buf *out, const struct gossip_meta *meta)
         pb_write_fixed64(out, FIELD_DELIVERY_HASH, meta->delivery_hash);
     if (meta->sharing_disabled)
         pb_write_bool(out, FIELD_SHARING_DISABLED, true);
+    if (meta->is_combined)
+        pb_write_bool(out, FIELD_IS_COMBINED, true);
 }
 
 struct gossip_meta gossip_meta_decode(struct str bytes)
@@ -63,6 +71,7 @@ struct gossip_meta gossip_meta_decode(struct str bytes)
     meta.capabilities = pb_u64(&fields[FIELD_CAPABILITIES]);
     meta.delivery_hash = pb_u64(&fields[FIELD_DELIVERY_HASH]);
     meta.sharing_disabled = pb_bool(&fields[FIELD_SHARING_DISABLED]);
+    meta.is_combined = pb_bool(&fields[FIELD_IS_COMBINED]);
     return meta;
 }
 
@@ -72,15 +81,11 @@ enum gossip_sharing gossip_meta_sharing(const struct gossip_meta *a, const struc
         return GOSSIP_SHARING_UNSUPPORTED;
     if (a->sharing_disabled || b->sharing_disabled)
         return GOSSIP_SHARING_DISABLED;
-    if (a->delivery_hash == 0 || a->delivery_hash != b->delivery_hash)
+    if (a->delivery_hash == 0 || b->delivery_hash == 0)
+        return GOSSIP_SHARING_CONFIG_DIFFERS;
+    if (a->delivery_hash != b->delivery_hash && !(a->is_combined && b->is_combined))
         return GOSSIP_SHARING_CONFIG_DIFFERS;
     return GOSSIP_SHARING_ACTIVE;
-}
-
-uint64_t gossip_meta_sharing_group(const struct gossip_meta *meta)
-{
-    /* Comparing a node with itself tests whether it can share alerts at all. */
-    return gossip_meta_sharing(meta, meta) == GOSSIP_SHARING_ACTIVE ? meta->delivery_hash : 0;
 }
 
 bool gossip_meta_differs(const struct gossip_meta *a, const struct gossip_meta *b)

@@ -49,6 +49,7 @@ struct gossip_meta {
      * is 0 if the node announces none. */
     uint64_t delivery_hash;
     bool sharing_disabled; /* The operator has turned alert sharing off on this node. */
+    bool is_combined;      /* The node also evaluates rules. */
 };
 
 /* Appends the encoding of meta, which is empty unless meta->tocsin is set. The host name is cut at
@@ -70,12 +71,9 @@ enum gossip_sharing {
 /* Returns the name of a value in the API. */
 const char *gossip_sharing_name(enum gossip_sharing sharing);
 
-/* Decides whether two nodes exchange alerts. The relation is symmetric and transitive, so it
- * divides a cluster into groups whose members all deliver an alert to the same receivers. */
+/* Decides whether two nodes exchange alerts. They must deliver them alike, unless both are combined
+ * servers: their rules reach each other as every Prometheus reaches every Alertmanager. */
 enum gossip_sharing gossip_meta_sharing(const struct gossip_meta *a, const struct gossip_meta *b);
-
-/* Returns a value that is equal for nodes that share alerts, or 0 for a node that shares none. */
-uint64_t gossip_meta_sharing_group(const struct gossip_meta *meta);
 
 /* Returns whether two nodes are known to deliver alerts differently. */
 bool gossip_meta_differs(const struct gossip_meta *a, const struct gossip_meta *b);

@@ -122,9 +122,9 @@ void node_set_meta(struct gossip *gossip, struct node *node, struct str meta)
         node->meta = mem_dup(meta.p, meta.n);
     node->meta_bytes = u16_from_size(meta.n);
 
-    const struct gossip_meta decoded = gossip_meta_decode(meta);
-    node->tocsin = decoded.tocsin;
-    node->sharing_group = gossip_meta_sharing_group(&decoded);
+    node->decoded_meta = gossip_meta_decode(meta);
+    node->decoded_meta.hostname = STR_EMPTY;
+    node->tocsin = node->decoded_meta.tocsin;
 }
 
 static void node_free(struct gossip *gossip, struct node *node)

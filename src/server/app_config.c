@@ -69,6 +69,7 @@ void app_find_components(struct app *app)
     app->components = config_find_components(inputs, app->options.config_files.n, &options);
     app->has_alerts = app->components & CONFIG_ALERTMANAGER;
     app->has_prometheus = app->components & CONFIG_PROMETHEUS;
+    app->process.is_combined = app->has_alerts && app->has_prometheus;
     arena_deinit(&arena);
 }
 

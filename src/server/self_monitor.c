@@ -82,6 +82,7 @@ static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
             alertmanager_senders(monitor->options.alerts), &monitor->arena);
         inputs.alerts_rejected = alertmanager_alerts_rejected(monitor->options.alerts) +
                                  counter_get(monitor->options.posts_rejected);
+        inputs.delivery_differs = alertmanager_delivery_differs(monitor->options.alerts);
         inputs.safe_mode = alertmanager_is_in_safe_mode(monitor->options.alerts);
         inputs.storage_nearly_full = alertmanager_disk_is_nearly_full(monitor->options.alerts);
         inputs.alerts_exceed_volume = alertmanager_alerts_exceed_volume(monitor->options.alerts);

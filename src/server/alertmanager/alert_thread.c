@@ -527,6 +527,11 @@ bool alert_thread_is_memory_only(struct alert_thread *thread)
     return gauge_get(&alert_engine_stats(thread->engine)->memory_only) != 0;
 }
 
+bool alert_thread_delivery_differs(struct alert_thread *thread)
+{
+    return replica_delivery_differs(thread->replica);
+}
+
 uint64_t alert_thread_alerts_rejected(struct alert_thread *thread)
 {
     return counter_get(&alert_store_stats(alert_engine_alerts(thread->engine))->over_budget);
@@ -601,6 +606,7 @@ static struct replica *create_replica(struct alert_thread *thread,
                       .peer_timeout_ms =
                           thread->gossip ? flags->cluster.peer_timeout_ns / ns_per_ms : 0,
                       .failover_timeout_ms = flags->cluster.failover_timeout_ns / ns_per_ms,
+                      .is_combined = thread->process->is_combined,
                       .receiver_names_in_metrics =
                           feature_on(features, FEATURE_RECEIVER_NAME_IN_METRICS),
                       .group_keys_in_metrics = feature_on(features, FEATURE_GROUP_KEY_IN_METRICS),

@@ -68,6 +68,9 @@ bool alert_thread_alerts_exceed_volume(struct alert_thread *thread);
 /* Returns true if the storage directory has not been writable since the start. */
 bool alert_thread_is_memory_only(struct alert_thread *thread);
 
+/* See replica_delivery_differs(). */
+bool alert_thread_delivery_differs(struct alert_thread *thread);
+
 /* Returns the number of alerts that the memory budget has rejected. */
 uint64_t alert_thread_alerts_rejected(struct alert_thread *thread);
 

@@ -268,6 +268,11 @@ bool alertmanager_is_in_safe_mode(struct alertmanager *am)
     return alert_thread_is_in_safe_mode(am->alerts);
 }
 
+bool alertmanager_delivery_differs(struct alertmanager *am)
+{
+    return alert_thread_delivery_differs(am->alerts);
+}
+
 uint64_t alertmanager_alerts_rejected(struct alertmanager *am)
 {
     return alert_thread_alerts_rejected(am->alerts);

@@ -60,6 +60,10 @@ struct builtin_failing_receivers alertmanager_failing_receivers(struct alertmana
 /* Returns true while the server is in safe mode (crash_loop.h). May be called on any thread. */
 bool alertmanager_is_in_safe_mode(struct alertmanager *am);
 
+/* Returns true if a peer that shares alerts with this replica delivers them differently. May be
+ * called on any thread. */
+bool alertmanager_delivery_differs(struct alertmanager *am);
+
 /* Returns true if the file system of --storage.path was nearly full at the last check, which runs
  * every few seconds. It never blocks and may be called on any thread. */
 bool alertmanager_disk_is_nearly_full(struct alertmanager *am);

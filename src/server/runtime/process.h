@@ -22,6 +22,7 @@ struct process {
     struct features features;
     struct str hostname, external_url;
     struct str_list listen_addresses; /* The bound addresses of the web server, as "ip:port". */
+    bool is_combined;                 /* The server runs both components. */
     uint64_t seed;
     struct fs *fs;
     struct loop *loop; /* The main thread's loop. */

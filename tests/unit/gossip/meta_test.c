@@ -258,6 +258,27 @@ static void only_alerts_of_the_own_sharing_group_are_delivered(void **state)
     assert_text_equal(expect_effect(GOSSIP_DELIVER)->key, "tocsin.alert.digest");
 }
 
+static struct gossip_meta combined_with(uint64_t delivery_hash)
+{
+    struct gossip_meta meta = replica_with(delivery_hash);
+    meta.is_combined = true;
+    return meta;
+}
+
+static void combined_servers_share_alerts_whatever_their_hashes(void **state)
+{
+    (void)state;
+    receive_alive("combined", .addr = host(2), .incarnation = 1,
+                  .meta = encoded(combined_with(OTHER_HASH)));
+    receive_alive("alerting-only", .addr = host(3), .incarnation = 1,
+                  .meta = encoded(replica_with(OTHER_HASH)));
+    set_local_meta(combined_with(OWN_HASH));
+
+    expect_alert_reaches_only("combined", STR("fits a packet"));
+    receive_gossip(user_packet("tocsin.alert.digest@000000000000bbbb", STR("x")));
+    assert_text_equal(expect_effect(GOSSIP_DELIVER)->key, "tocsin.alert.digest");
+}
+
 #define TEST(function)                                                                             \
     cmocka_unit_test_setup_teardown(function, set_up_node_without_probes, tear_down_node)
 
@@ -276,6 +297,7 @@ int main(void)
         TEST(metadata_change_after_leaving_is_ignored),
         TEST(sharing_needs_the_capability_and_equal_hashes),
         TEST(alerts_are_sent_only_within_the_sharing_group),
+        TEST(combined_servers_share_alerts_whatever_their_hashes),
         TEST(nodes_without_a_sharing_group_exchange_no_alerts),
         TEST(only_alerts_of_the_own_sharing_group_are_delivered),
     };
