@@ -7,6 +7,7 @@
  * - If the query returns the alert again, its `for` period continues. The downtime does not count,
  *   and a pending alert fires no earlier than one grace period from now. If `for` is shorter than
  *   the grace period, a pending alert starts over instead. This matches Prometheus.
+ *   After a short restart (rule_env.short_restart_ms), the alert keeps its time instead.
  * - If the alert was firing and the query last returned it within keep_firing_for, it fires as if
  *   there had been no restart, and the downtime counts. The storage does not record when the alert
  *   was last returned, so the rule's expression is evaluated over the period before `last_alive`.
@@ -169,12 +170,16 @@ static void restore_for(const struct rule_eval *eval, const struct stored_state 
             grace_ns = eval->env->grace_ms * RULE_NS_PER_MS;
     int64_t remaining = for_ns - (state->last_alive - state->active_at);
 
+    /* An alert that was firing fires again at the next evaluation. */
+    const bool is_short = now - state->last_alive < eval->env->short_restart_ms * RULE_NS_PER_MS;
+    const bool keeps_time = remaining <= 0 || is_short;
+
     /* Starting over makes such a pending alert fire sooner than the grace period would. */
-    if (remaining > 0 && for_ns < grace_ns)
+    if (!keeps_time && for_ns < grace_ns)
         return;
 
     mutex_lock(&eval->group->lock);
-    if (remaining <= 0) /* The alert was firing and fires again at the next evaluation. */
+    if (keeps_time)
         alert->active_at = state->active_at;
     else if (remaining < grace_ns) /* It fires one grace period from now. */
         alert->active_at = now + grace_ns - for_ns;

@@ -43,6 +43,10 @@
 #define ALERT_BATCH_DEFAULT  256
 #define EXEMPLARS_DEFAULT    100000
 
+/* A combined server is restarted for changes that Prometheus would reload or never see, so its
+ * pending alerts keep their time across an interruption of up to this length. */
+#define SHORT_RESTART_MS (5 * 60 * 1000)
+
 /* The upper bound for tsdb_options.stalled_max_bytes, the data buffered while the disk is full. */
 #define STALLED_BYTES_MAX ((size_t)256 << 20)
 
@@ -568,6 +572,7 @@ static bool start_rules(struct prometheus *prom, struct err *err)
         .resend_ms = flags->rules.resend_delay_ms,
         .outage_tolerance_ms = flags->rules.for_outage_tolerance_ms,
         .grace_ms = flags->rules.for_grace_period_ms,
+        .short_restart_ms = process->is_combined ? SHORT_RESTART_MS : 0,
         .missing_data_grace_ms = flags->rules.missing_data_grace_ms,
         .query_timeout_ms = flags->query.timeout_ms,
         .lookback_ms = flags->query.lookback_delta_ms,

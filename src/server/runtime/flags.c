@@ -292,7 +292,8 @@ static const struct flag flags[] = {
       "was down for less than this."),
     F(PROM_DURATION, rules.for_grace_period_ms, "rules.alert.for-grace-period", "10m",
       "After a restart, a restored pending alert waits at least this long before it fires. One "
-      "with a shorter \"for\" starts over instead."),
+      "with a shorter \"for\" starts over instead. In combined mode, this applies only after five "
+      "minutes of downtime."),
     F(PROM_DURATION, rules.missing_data_grace_ms, "rules.alert.missing-data-grace", "0s",
       "How long an alert is held while the scrape of its target fails, at most 24h. A pending "
       "alert keeps its start, and notifications leave a firing one out. 0s disables "

@@ -310,6 +310,7 @@ static struct rule_env env_of(const struct rules_thread *rules)
         .resend_ms = rules->options.resend_ms,
         .outage_tolerance_ms = rules->options.outage_tolerance_ms,
         .grace_ms = rules->options.grace_ms,
+        .short_restart_ms = rules->options.short_restart_ms,
         .missing_data_grace_ms = rules->options.missing_data_grace_ms,
         .query = { .lookback_ms = rules->options.lookback_ms,
                    .subquery_step_ms = global->evaluation_interval_ms,

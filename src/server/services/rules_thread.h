@@ -20,7 +20,7 @@ struct rules_thread_options {
     bool has_replicas; /* Other servers evaluate the same rules. */
 
     int64_t resend_ms, outage_tolerance_ms, grace_ms; /* See struct rule_env. */
-    int64_t missing_data_grace_ms;                    /* See struct rule_env. */
+    int64_t short_restart_ms, missing_data_grace_ms;  /* See struct rule_env. */
 
     /* Limits of one query. All but the timeout apply only to `storage`, and 0 selects a default. */
     int64_t query_timeout_ms, lookback_ms;
