@@ -87,6 +87,7 @@ nav:
   - Internals:
     - developers/internals/alert-status.md
     - developers/internals/missing-data.md
+    - developers/internals/sample-copy.md
     - developers/internals/outcomes.md
     - developers/internals/shadow.md
     - developers/internals/extensions.md
