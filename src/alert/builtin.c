@@ -54,6 +54,10 @@ static const struct definition {
     [BUILTIN_DELIVERY_DIFFERS] = { "TocsinDeliveryDiffers", "critical",
                                    "The notification settings differ from those of a peer",
                                    "tocsin_cluster_differing_peers", .resolves_at_once = true },
+    [BUILTIN_SAMPLE_COPY_FAILING] = { "TocsinSampleCopyFailing", "warning",
+                                      "Missed samples cannot be copied from a peer",
+                                      "tocsin_sample_copy_remaining_seconds",
+                                      .resolves_at_once = true },
 };
 
 static const struct definition notifications_failing = {

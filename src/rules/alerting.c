@@ -503,6 +503,11 @@ bool alerting_evaluate(struct rule_eval *eval, const struct rule_elements *eleme
     mutex_lock(&eval->group->lock);
     for (size_t i = 0; i < elements->n; i++)
         record_found(rule, &candidates[i], now);
+    if (!rule->restored && eval->env->restores_at_once) {
+        mutex_unlock(&eval->group->lock);
+        rule_restore(eval);
+        mutex_lock(&eval->group->lock);
+    }
     size_t active = advance_alerts(rule, eval->tick);
     mutex_unlock(&eval->group->lock);
 

@@ -191,6 +191,12 @@ static bool start_retirement(struct schedule *schedule, rule_time now, struct ru
     return true;
 }
 
+void rule_manager_skip_due(struct rule_manager *manager, rule_time now)
+{
+    for (size_t i = 0; i < manager->n; i++)
+        manager->v[i]->skip_until = max_i64(manager->v[i]->skip_until, now + 1);
+}
+
 bool rule_manager_next(struct rule_manager *manager, rule_time now, struct rule_work *out)
 {
     for (size_t i = 0; i < manager->n; i++) {

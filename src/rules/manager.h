@@ -73,6 +73,9 @@ struct rule_work {
     struct rule_tick tick;
 };
 
+/* Skips the evaluations that are due by `now`, without counting them as missed. */
+void rule_manager_skip_due(struct rule_manager *manager, rule_time now);
+
 /* Returns true and fills *out if a group has work that is due. */
 bool rule_manager_next(struct rule_manager *manager, rule_time now, struct rule_work *out);
 

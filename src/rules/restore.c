@@ -368,6 +368,21 @@ static bool restore_rule(struct rule_eval *eval, struct err *err)
     return rule->spec.keep_firing_ms <= 0 || restore_kept(eval, &states, err);
 }
 
+void rule_restore(struct rule_eval *eval)
+{
+    /* The queries of the restore must not disturb an evaluation in progress. */
+    struct rule_eval own = {
+        .group = eval->group, .rule = eval->rule, .env = eval->env, .tick = eval->tick
+    };
+    struct err err = { 0 };
+    arena_init_recycled(&own.arena, ARENA_NO_LIMIT);
+    if (!restore_rule(&own, &err))
+        rule_report(&own, "Failed to restore 'for' state", &err, NULL);
+    own.rule->restored = true;
+    arena_deinit(&own.arena);
+    buf_deinit(&own.scratch);
+}
+
 /* This runs early because the alerts sent before the restart may expire before the third
  * evaluation. If it fails, rule_restore_alerts() retries and reports the error. */
 void rule_restore_kept_alerts(struct rule_group *group, const struct rule_env *env,
@@ -401,7 +416,6 @@ bool rule_restore_alerts(struct rule_group *group, const struct rule_env *env,
         struct rule_eval eval = {
             .group = group, .rule = &group->rules[i], .env = env, .tick = tick
         };
-        struct err err = { 0 };
         if (!eval.rule->spec.is_alert || eval.rule->restored)
             continue;
         /* The alerts of a rule that failed, or that a cancellation may have skipped, are unknown.
@@ -410,13 +424,7 @@ bool rule_restore_alerts(struct rule_group *group, const struct rule_env *env,
             all_restored = false;
             continue;
         }
-
-        arena_init_recycled(&eval.arena, ARENA_NO_LIMIT);
-        if (!restore_rule(&eval, &err))
-            rule_report(&eval, "Failed to restore 'for' state", &err, NULL);
-        eval.rule->restored = true;
-        arena_deinit(&eval.arena);
-        buf_deinit(&eval.scratch);
+        rule_restore(&eval);
     }
 
     rule_stats_record_restore(group, stopwatch_seconds(watch));

@@ -211,6 +211,10 @@ MUST_CHECK bool rule_write_stale(const struct rule_env *env, const struct writte
 MUST_CHECK bool alerting_evaluate(struct rule_eval *eval, const struct rule_elements *elements,
                                   struct err *err);
 
+/* Restores the alerts that a rule currently has, and reports a failure. The caller must not hold
+ * the group's lock. */
+void rule_restore(struct rule_eval *eval);
+
 /* Moves the alerts and the restore state to a rule that has no alerts yet. */
 void alerting_inherit(struct rule *to, struct rule *from);
 

@@ -218,6 +218,7 @@ static void report_conditions(void *arg)
     if (conditions.text[BUILTIN_CONFIG_INVALID].n == 0)
         conditions.text[BUILTIN_CONFIG_INVALID] = config->extensions.unresolved;
     app->process.alerting->set_conditions(app->process.alerting->arg, &conditions);
+    parent_link_set_copying(app->child.link, prometheus_is_copying(app->prometheus));
     config_release(config);
     arena_deinit(&arena);
 }

@@ -526,11 +526,38 @@ int64_t tsdb_end_time(struct tsdb *db)
     for (size_t i = 0; i < db->blocks_count; i++) {
         /* The range of an out-of-order block is aligned, and can end long after its samples. */
         const struct block_meta *meta = &db->blocks[i]->meta;
-        if (!meta->from_out_of_order && meta->maxt > end)
+        if ((!meta->from_out_of_order || block_meta_is_copied(meta)) && meta->maxt > end)
             end = meta->maxt - 1;
     }
     mutex_unlock(&db->blocks_lock);
     return end;
+}
+
+int64_t tsdb_block_range_ms(const struct tsdb *db, size_t compactions)
+{
+    return db->ranges.v[min_size(compactions, db->ranges.n - 1)];
+}
+
+uint64_t tsdb_retention_room_bytes(struct tsdb *db, int64_t maxt)
+{
+    const uint64_t bytes_max = atomic_load(&db->retention_bytes);
+    if (bytes_max == 0)
+        return UINT64_MAX;
+
+    uint64_t newer_bytes = head_bytes(db);
+    struct block_list newer = tsdb_blocks(db, maxt, INT64_MAX);
+    for (size_t i = 0; i < newer.n; i++)
+        newer_bytes += newer.v[i]->size_bytes;
+    tsdb_blocks_release(&newer);
+    return bytes_max - min_u64(newer_bytes, bytes_max);
+}
+
+bool tsdb_load_blocks(struct tsdb *db, struct err *err)
+{
+    mutex_lock(&db->work);
+    const bool ok = tsdb_reload(db, err);
+    mutex_unlock(&db->work);
+    return ok;
 }
 
 static const struct storage_ops tsdb_storage_ops;

@@ -394,9 +394,7 @@ static bool merge_next(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
 
 /* ---- the maintenance run ---- */
 
-/* Without this, every index page that any query has read would stay in the process for the life of
- * its block. */
-static void evict_block_pages(struct tsdb *db)
+void tsdb_evict_block_pages(struct tsdb *db)
 {
     struct block_list blocks = tsdb_blocks(db, INT64_MIN, INT64_MAX);
     for (size_t i = 0; i < blocks.n; i++)
@@ -452,7 +450,7 @@ void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
     if (!stopped(stop) && !tsdb_reload(db, &reload_err))
         log_error("Failed to reload the list of TSDB blocks", LOG_ERR(&reload_err));
 
-    evict_block_pages(db);
+    tsdb_evict_block_pages(db);
     if (db->options.counters)
         counter_cache_expire(db->options.counters, now);
     mutex_unlock(&db->work);

@@ -114,9 +114,25 @@ struct tsdb_gap {
  * least least_ms that follows a block. May be called on any thread. */
 struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena *arena, size_t *n);
 
-/* Returns the time up to which the head or a block has in-order data, or INT64_MIN if there is
- * none. May be called on any thread. */
+/* Returns the time up to which the head or a block has in-order or copied data, or INT64_MIN if
+ * there is none. May be called on any thread. */
 int64_t tsdb_end_time(struct tsdb *db);
+
+/* Returns the duration of a block that has been compacted this many times, or else that of the
+ * largest block. May be called on any thread. */
+int64_t tsdb_block_range_ms(const struct tsdb *db, size_t compactions);
+
+/* Returns the size of the largest new block that retention by size would keep if it ends at maxt,
+ * or UINT64_MAX without such a limit. May be called on any thread. */
+uint64_t tsdb_retention_room_bytes(struct tsdb *db, int64_t maxt);
+
+/* Opens the blocks that were added to the directory, after waiting for maintenance to finish. Fails
+ * if the directory cannot be listed. May be called on any thread. */
+MUST_CHECK bool tsdb_load_blocks(struct tsdb *db, struct err *err);
+
+/* Removes the pages of all blocks from the process, where they would otherwise stay for the life of
+ * their block. May be called on any thread. */
+void tsdb_evict_block_pages(struct tsdb *db);
 
 struct tsdb_health {
     uint64_t series_bytes;       /* The estimated memory of the series in the head. */

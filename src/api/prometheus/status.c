@@ -93,6 +93,19 @@ static void write_retention(struct json_writer *w, const struct api_v1 *api)
     buf_deinit(&text);
 }
 
+/* Prometheus has no such member, so it is present only while samples are being copied. */
+static void write_copy_progress(struct json_writer *w, const struct api_v1 *v1)
+{
+    const int64_t seconds = (atomic_load(&v1->status.copy_remaining_ms) + 999) / 1000;
+    if (seconds == 0)
+        return;
+
+    struct buf text = { 0 };
+    duration_write(&text, seconds * 1000);
+    jw_kv(w, STR("sampleCopyRemaining"), buf_view(&text));
+    buf_deinit(&text);
+}
+
 void v1_status_runtimeinfo(struct api_call *call)
 {
     struct json_writer w;
@@ -114,6 +127,7 @@ void v1_status_runtimeinfo(struct api_call *call)
     jw_kv(&w, STR("GOGC"), STR_EMPTY);
     jw_kv(&w, STR("GODEBUG"), STR_EMPTY);
     write_retention(&w, call->v1);
+    write_copy_progress(&w, call->v1);
     jw_object_end(&w);
     v1_end(call, &w);
 }

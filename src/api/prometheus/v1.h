@@ -166,9 +166,10 @@ struct api_v1_status {
     const struct storage_opening *replay; /* The progress of WAL replay. */
 
     /* A reload updates the remaining fields. */
-    atomic_bool reload_ok;            /* Whether the last reload succeeded. */
-    _Atomic wall_ms reloaded_at;      /* The time of the last successful reload. */
-    _Atomic wall_ms reload_failed_at; /* The time of the last reload if it failed, otherwise 0. */
+    _Atomic int64_t copy_remaining_ms; /* The periods that are left to copy from replicas. */
+    atomic_bool reload_ok;             /* Whether the last reload succeeded. */
+    _Atomic wall_ms reloaded_at;       /* The time of the last successful reload. */
+    _Atomic wall_ms reload_failed_at;  /* The time of the last reload if it failed, otherwise 0. */
     _Atomic int64_t retention_ms, retention_bytes; /* A value of 0 means no limit. */
     _Atomic double retention_percentage;           /* A percentage of the disk size. */
 };

@@ -241,6 +241,21 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     return 0;
 }
 
+/* Adds response data to a request, and passes the complete messages to its callback, if any. */
+static bool add_data(struct grpc_request *request, const uint8_t *bytes, size_t n, struct err *err)
+{
+    buf_append(&request->messages, bytes, n);
+    struct str rest = buf_view(&request->messages), message;
+    while (request->receive && grpc_next(&rest, &message))
+        if (!request->receive(request->receive_arg, message, err))
+            return false;
+    if (rest.n < request->messages.n) {
+        memmove(request->messages.p, rest.p, rest.n);
+        buf_truncate(&request->messages, rest.n);
+    }
+    return true;
+}
+
 static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *bytes,
                    size_t n, void *arg)
 {
@@ -256,13 +271,12 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
                 err_set(&why, ERR_LIMIT, "the response is longer than %zu bytes", bytes_max);
     if (fits && call->request->charge)
         fits = query_charge_add(call->request->charge, n, &why);
-    if (!fits) {
+    if (!fits || !add_data(call->request, bytes, n, &why)) {
         nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, id, NGHTTP2_CANCEL);
         fail_call(call, &why);
         return 0;
     }
 
-    buf_append(&call->request->messages, bytes, n);
     if (call->request->idle_timeout_ms)
         loop_timer_in(call->worker->loop, &call->idle_timer, call->request->idle_timeout_ms);
     return 0;

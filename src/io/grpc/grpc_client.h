@@ -32,6 +32,11 @@ struct grpc_request {
     /* If not NULL, receives the size of `messages`. A refusal fails the call. */
     struct query_charge *charge;
 
+    /* If not NULL, gets each message as it arrives, on the calling thread. `messages` then stays
+     * empty, and bytes_max limits one message. Returning false fails the call. */
+    bool (*receive)(void *arg, struct str message, struct err *err);
+    void *receive_arg;
+
     /* The remaining fields hold the result. */
     bool ok;
     int status; /* An enum grpc_status, or -1 if none was received. */

@@ -113,6 +113,10 @@ bool bucket_block_upload(struct bucket *bucket, struct fs *fs, struct str dir,
     if (!block_meta_read(fs, dir, &meta, err))
         return false;
 
+    /* A compactor would delete a block without sources as a duplicate. */
+    if (block_meta_is_copied(&meta))
+        block_meta_add_source(&meta, &meta.ulid);
+
     struct upload upload = { .bucket = bucket,
                              .fs = fs,
                              .dir = dir,

@@ -34,7 +34,6 @@ struct endpoints {
     struct resolver resolver;
     struct configured configured;
     bool files_are_broken;
-    uint64_t refreshes;
 };
 
 /* ---- probing ---- */
@@ -217,8 +216,6 @@ static bool probe_all(struct endpoints *set)
             endpoint->selected = selector_filter_spans(
                 &fresh->arena, set->options.selector, set->options.selector_count, &endpoint->info);
         all_respond &= endpoint->error.n == 0;
-        /* An address from the `find` callback may not be a store at all. */
-        endpoint->expected = !set->options.find;
     }
 
     for (size_t i = 0; i < total_calls; i++)
@@ -298,8 +295,6 @@ static bool read_configured(const struct endpoints *set, struct configured *out,
     for (size_t i = 0; i < options->specs.n; i++)
         out->specs.v[out->specs.n++] = options->specs.v[i];
 
-    if (options->find)
-        options->find(options->find_arg, &out->arena, &targets);
     *complete = sd_files_read_targets(options->files.fs, &out->arena, &options->files.patterns,
                                       &targets, err);
     for (size_t i = 0; i < targets.n; i++)
@@ -377,12 +372,7 @@ static int64_t refresh_endpoints(void *arg)
     struct endpoints *set = arg;
     refresh_addresses(set);
     const bool all_respond = probe_all(set);
-    set->refreshes++;
-
-    /* A discovered address may not be a store, so its failure does not shorten the interval.
-     * The first rounds are short instead, because the addresses arrive just after the start. */
-    const bool is_waiting = set->options.find ? set->refreshes <= INFO_MS / RETRY_MS : !all_respond;
-    return is_waiting ? RETRY_MS : INFO_MS;
+    return all_respond ? INFO_MS : RETRY_MS;
 }
 
 struct endpoints *endpoints_start(const struct endpoints_options *options, struct err *err)
@@ -398,7 +388,7 @@ struct endpoints *endpoints_start(const struct endpoints_options *options, struc
     mutex_init(&set->lock);
     cond_init(&set->on_publish);
     arena_init(&set->configured.arena, ARENA_NO_LIMIT);
-    if ((options->find || load_configured(set, err)) &&
+    if (load_configured(set, err) &&
         periodic_task_start(&set->task, "endpoints", refresh_endpoints, set, err))
         return set;
     endpoints_stop(set);

@@ -28,11 +28,6 @@ struct endpoints_options {
     /* Further endpoints, read before each refresh. While a file is invalid, the previous list is
      * kept. */
     struct sd_files files;
-
-    /* If not NULL, supplies the addresses instead of `specs` and `files`. It runs on the
-     * background thread and may block. */
-    void (*find)(void *find_arg, struct arena *a, struct str_list *out);
-    void *find_arg;
     int64_t info_timeout_ms, dns_ms;
     const struct relabel_rule *selector; /* --selector.relabel-config */
     size_t selector_count;
@@ -61,7 +56,6 @@ struct endpoint {
     struct str authority;   /* See struct grpc_request. */
     struct tls_client *tls; /* NULL disables TLS. The snapshot holds a reference. */
     bool strict, known;     /* If `known` is set, the endpoint has responded and `info` is valid. */
-    bool expected;          /* The endpoint is configured, so queries report that it is missing. */
 
     /* The times of the last probe and the last success; 0 means never. */
     wall_ms last_probe, last_success;

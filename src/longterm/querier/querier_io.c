@@ -95,21 +95,18 @@ static bool matches_store_filter(const struct view_options *options, struct str 
 }
 
 /* Returns whether the endpoint may have matching series in [mint, maxt]. An endpoint that has
- * not announced its data is included if it is strict or expected, to report its failure. */
+ * not announced its data is included, to report its failure. */
 static bool should_query(const struct view_querier *querier, const struct endpoint *endpoint,
                          const struct matchers *matchers, int64_t mint, int64_t maxt)
 {
-    const struct matchers *external = querier->storage->options.external;
     /* An endpoint that announces no label sets may have any series. */
     bool may_match = endpoint->info.spans_count == 0;
     if (!matches_store_filter(&querier->storage->options, endpoint->address))
         return false;
     if (!endpoint->known)
-        return endpoint->strict || endpoint->expected;
+        return true;
     for (size_t i = 0; !may_match && i < endpoint->info.spans_count; i++)
-        may_match = external ? matchers_match(external, endpoint->info.spans[i].labels)
-                             : !matchers || matchers_allow_external(matchers,
-                                                                    endpoint->info.spans[i].labels);
+        may_match = !matchers || matchers_allow_external(matchers, endpoint->info.spans[i].labels);
     return may_match && endpoint->info.has_store && mint <= endpoint->info.maxt &&
            maxt >= endpoint->info.mint;
 }
@@ -351,12 +348,10 @@ static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk
     return ok;
 }
 
-/* Counter values and the choice of a replica depend on all earlier samples, as in Thanos. For plain
- * samples, which fill a server's downtime, any replica will do. */
+/* Counter values and the choice of a replica depend on all earlier samples, as in Thanos. */
 static const struct series_ops joined_ops = { .read = joined_read,
                                               .chunks = joined_chunks,
                                               .reads_whole = true };
-static const struct series_ops plain_ops = { .read = joined_read, .chunks = joined_chunks };
 
 /* ---- selecting ---- */
 
@@ -456,16 +451,14 @@ static struct series_set *join_series(struct view_querier *querier, struct colle
         same = 1;
         while (i + same < collector->n && labels_eq(parts[i].labels, parts[i + same].labels))
             same++;
-        set->v[set->n++] = (struct joined_series){
-            .base = { querier->storage->options.only_samples ? &plain_ops : &joined_ops,
-                      parts[i].labels },
-            .querier = querier,
-            .parts = &parts[i],
-            .parts_count = same,
-            .aggregate = view_aggregate_for(function),
-            .is_counter = view_aggregate_for(function) == VIEW_AGGREGATE_COUNTER &&
-                          !str_starts(function, STR("x"))
-        };
+        set->v[set->n++] = (struct joined_series){ .base = { &joined_ops, parts[i].labels },
+                                                   .querier = querier,
+                                                   .parts = &parts[i],
+                                                   .parts_count = same,
+                                                   .aggregate = view_aggregate_for(function),
+                                                   .is_counter = view_aggregate_for(function) ==
+                                                                     VIEW_AGGREGATE_COUNTER &&
+                                                                 !str_starts(function, STR("x")) };
     }
     return &set->base;
 }
@@ -540,8 +533,6 @@ static bool view_select(struct querier *base, const struct matchers *matchers,
 
     if (hints)
         request.hints = *hints;
-    if (options->only_samples)
-        request.hints.function = STR_EMPTY;
     /* The hints have no time range if both bounds are 0. */
     if (request.hints.mint || request.hints.maxt) {
         request.mint = max_i64(request.hints.mint, request.mint);
@@ -581,8 +572,8 @@ static bool query_label_strings(struct view_querier *querier, enum store_method 
                                 struct store_request *request, struct strs *out, struct err *err)
 {
     /* Users see the replica labels among the names and values. They are removed only for a
-     * higher-level querier (`aggregates` is set) and for reads from replicas (`external`). */
-    if (!querier->storage->options.aggregates && !querier->storage->options.external)
+     * higher-level querier (`aggregates` is set). */
+    if (!querier->storage->options.aggregates)
         request->without = (struct strs){ 0 };
     size_t count = 0;
     if (!prepare_calls(querier, method, request, err) || !send_calls(querier, err))
@@ -671,7 +662,7 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
                                   .replica_labels = querier->storage->options.dedup
                                                         ? querier->storage->options.replica_labels
                                                         : (struct str_list){ 0 } };
-    for (size_t i = 0; i < sets_count && !querier->storage->options.only_samples; i++) {
+    for (size_t i = 0; i < sets_count; i++) {
         struct matchers matchers = request_of(querier, &sets[i]).matchers;
         if (!matchers_strip_external(base->arena, &matchers,
                                      querier->storage->view->selector_labels, &matchers))

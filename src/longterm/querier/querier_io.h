@@ -28,9 +28,8 @@ struct view {
 /* The options of one request. Strings and lists are borrowed. */
 struct view_options {
     struct str_list replica_labels;
-    bool dedup;        /* Merge replicas. If false, the replica labels are kept. */
-    bool partial;      /* A failed store causes a warning instead of an error. */
-    bool only_samples; /* Ignore the function around a selector, and return no exemplars. */
+    bool dedup;   /* Merge replicas. If false, the replica labels are kept. */
+    bool partial; /* A failed store causes a warning instead of an error. */
     int64_t resolution_ms;
 
     /* A select only prepares its request. Reading the first series of any set sends the requests of
@@ -41,8 +40,6 @@ struct view_options {
     const struct matchers *store_match;
     size_t store_match_count;
 
-    /* If not NULL, stores are chosen by these matchers instead of those of the selector. */
-    const struct matchers *external;
     struct label tenant; /* Only series with this label are visible, unless its name is empty. */
 
     struct store_shard shard; /* Only the series of this shard are visible. */

@@ -259,15 +259,20 @@ static bool is_same_stream(const struct bucket_block *block, struct labels exter
            labels_eq(block->thanos.labels, external);
 }
 
+static bool overlaps_bucket(const struct bucket_blocks *remote, const struct block_meta *meta,
+                            struct labels external)
+{
+    for (size_t i = 0; i < remote->n; i++)
+        if (is_same_stream(remote->v[i], external) && remote->v[i]->meta.mint < meta->maxt &&
+            meta->mint < remote->v[i]->meta.maxt)
+            return true;
+    return false;
+}
+
 static enum bucket_relation find_relation(const struct bucket_blocks *remote,
                                           const struct block_meta *meta, struct labels external)
 {
     size_t sources_in_bucket = 0;
-    bool overlaps = false;
-    for (size_t i = 0; i < remote->n; i++)
-        overlaps |= is_same_stream(remote->v[i], external) &&
-                    remote->v[i]->meta.mint < meta->maxt && meta->mint < remote->v[i]->meta.maxt;
-
     for (size_t k = 0; k < meta->sources_count; k++)
         for (size_t i = 0; i < remote->n; i++)
             /* The source may also be in a deduplicated or downsampled block. */
@@ -278,12 +283,54 @@ static enum bucket_relation find_relation(const struct bucket_blocks *remote,
             }
     if (sources_in_bucket == meta->sources_count)
         return CONTAINED;
-    return overlaps ? OVERLAPPING : DISJOINT;
+    return overlaps_bucket(remote, meta, external) ? OVERLAPPING : DISJOINT;
 }
 
 /* NEVER: the block is empty, is excluded by the options, or has all its sources in the bucket.
  * STUCK: it has new samples, but overlaps blocks in the bucket. */
 enum upload_decision { SHIP, NEVER, STUCK, ALREADY_THERE };
+
+/* Returns true for a copied block whose samples a lost disk may not have uploaded. */
+static bool is_recent_copy(const struct block_meta *meta)
+{
+    const int64_t recent_ms = 6 * 3600 * 1000;
+    return block_meta_is_copied(meta) && meta->parents_count == 0 &&
+           meta->mint > ulid_time(&meta->ulid) - recent_ms;
+}
+
+/* Returns true if a block that was not copied overlaps [mint, maxt). */
+static bool has_own_block(const struct local_blocks *local, int64_t mint, int64_t maxt)
+{
+    for (size_t i = 0; i < local->n; i++)
+        if (!block_meta_is_copied(&local->v[i]) && local->v[i].mint < maxt &&
+            mint < local->v[i].maxt)
+            return true;
+    return false;
+}
+
+/* Returns true if a block can be processed. A recent copy waits until the head has written a block
+ * after its start, because only that shows whether they overlap. */
+static bool is_due(struct shipper *shipper, const struct local_blocks *local,
+                   const struct block_meta *meta)
+{
+    return shipper_needs(shipper, &meta->ulid) &&
+           (!is_recent_copy(meta) || has_own_block(local, meta->mint, INT64_MAX));
+}
+
+static bool decide_upload_of_copy(struct shipper *shipper, const struct local_blocks *local,
+                                  const struct block_meta *meta, struct labels external,
+                                  enum upload_decision *decision, struct err *err)
+{
+    *decision = NEVER;
+    if (!is_recent_copy(meta) || has_own_block(local, meta->mint, meta->maxt))
+        return true;
+    if (!bucket_blocks_sync(&shipper->remote, shipper->options.bucket, /*parallel=*/NULL,
+                            /*parallel_arg=*/NULL, err))
+        return false;
+    if (!overlaps_bucket(&shipper->remote, meta, external))
+        *decision = SHIP;
+    return true;
+}
 
 /* Decides what to do with a local block. A block that was made from others is first compared
  * with the bucket, because its sources may have been uploaded already. */
@@ -383,12 +430,17 @@ static bool upload_block(struct shipper *shipper, const struct block_meta *meta,
 }
 
 /* Processes one block that is not done yet. */
-static bool process_block(struct shipper *shipper, const struct block_meta *meta,
-                          struct labels external, wall_ms now, bool *uploaded, struct err *err)
+static bool process_block(struct shipper *shipper, const struct local_blocks *local,
+                          const struct block_meta *meta, struct labels external, wall_ms now,
+                          bool *uploaded, struct err *err)
 {
     ASSERT(!*uploaded); /* A round uploads at most one block. */
     enum upload_decision decision;
-    if (!decide_upload(shipper, meta, external, &decision, err))
+    const bool is_decided =
+        block_meta_is_copied(meta)
+            ? decide_upload_of_copy(shipper, local, meta, external, &decision, err)
+            : decide_upload(shipper, meta, external, &decision, err);
+    if (!is_decided)
         return false;
     if (decision == SHIP && !upload_block(shipper, meta, external, now, err)) {
         /* It is not an error if the block was deleted during the upload (SH2). */
@@ -414,8 +466,7 @@ static void count_waiting(struct shipper *shipper, const struct local_blocks *lo
 {
     size_t n = 0;
     for (size_t i = 0; i < local->n; i++)
-        if (shipper_needs(shipper, &local->v[i].ulid) ||
-            shipper_is_stuck(shipper, &local->v[i].ulid))
+        if (is_due(shipper, local, &local->v[i]) || shipper_is_stuck(shipper, &local->v[i].ulid))
             n++;
     gauge_set(&shipper->stats.waiting, (double)n);
 }
@@ -434,8 +485,8 @@ bool shipper_round(struct shipper *shipper, struct labels external, wall_ms now,
     count_waiting(shipper, &local);
 
     for (size_t i = 0; i < local.n && !*more; i++) {
-        if (!shipper_needs(shipper, &local.v[i].ulid) ||
-            process_block(shipper, &local.v[i], external, now, more, &error))
+        if (!is_due(shipper, &local, &local.v[i]) ||
+            process_block(shipper, &local, &local.v[i], external, now, more, &error))
             continue;
         if (first_error.code == ERR_NONE)
             first_error = error;

@@ -9,6 +9,9 @@
  * is set, they are uploaded too, unless the bucket has all their sources. A block that overlaps
  * blocks in the bucket would halt compaction, so it is skipped with a warning.
  *
+ * Samples that were copied from a replica are uploaded only if they are recent and cause no
+ * overlap. They replace the head of a lost disk.
+ *
  * One thread runs the rounds. The state of a block may be queried from any thread. Upstream: thanos
  * pkg/shipper/shipper.go. */
 #ifndef TOCSIN_LONGTERM_SHIPPER_SHIPPER_H

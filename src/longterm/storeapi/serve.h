@@ -33,8 +33,8 @@ struct store_source {
     bool (*api_get)(void *arg, struct arena *arena, struct str path, struct str *data,
                     struct labels *external, struct err *err);
 
-    /* Serves thanos.Query, or is NULL. A nonzero *stop cancels the query. Returns false if the
-     * method is unknown. */
+    /* Serves other methods, such as thanos.Query, or is NULL. A nonzero *stop cancels the query.
+     * Returns false if the method is unknown. */
     bool (*query)(void *arg, struct str method, struct str message, const _Atomic int *stop,
                   store_send *send, void *send_arg, int *status, struct err *err);
     void *arg;

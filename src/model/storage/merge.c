@@ -166,67 +166,13 @@ void columns_join_runs(struct columns *c, size_t first_run, size_t first_h_run, 
 
 struct part {
     struct series *series;
-    int64_t apart_ms; /* See struct merge_source. */
-    size_t order;     /* The position of the source in the caller's list. */
+    size_t order; /* The position of the source in the caller's list. */
 };
 struct merged_series {
     struct series base;
     struct part *parts;
     size_t n;
 };
-
-static bool is_near(const int64_t *times, size_t low, size_t high, int64_t t, int64_t apart_ms)
-{
-    size_t i = merge_find_time(times, low, high, t - apart_ms + 1);
-    return i < high && times[i] < t + apart_ms;
-}
-
-/* Removes the samples of the second run that are less than apart_ms from a sample of the first. */
-static void drop_nearby_samples(struct columns *c, size_t first_run, size_t first_h_run,
-                                size_t second_run, size_t second_h_run, int64_t apart_ms)
-{
-    size_t n = second_run, hn = second_h_run;
-    for (size_t i = second_run; i < c->n; i++) {
-        if (is_near(c->t, first_run, second_run, c->t[i], apart_ms) ||
-            is_near(c->ht, first_h_run, second_h_run, c->t[i], apart_ms))
-            continue;
-        c->t[n] = c->t[i];
-        c->v[n++] = c->v[i];
-    }
-
-    for (size_t i = second_h_run; i < c->hn; i++) {
-        if (is_near(c->t, first_run, second_run, c->ht[i], apart_ms) ||
-            is_near(c->ht, first_h_run, second_h_run, c->ht[i], apart_ms))
-            continue;
-        struct float_histogram *dropped = c->h[hn];
-        c->ht[hn] = c->ht[i];
-        c->h[hn++] = c->h[i];
-        c->h[i] = dropped;
-    }
-
-    c->n = n;
-    c->hn = hn;
-}
-
-/* Removes the samples outside of [mint, maxt], from the indexes `first` and `first_h` on. */
-static void keep_range(struct columns *c, size_t first, size_t first_h, int64_t mint, int64_t maxt)
-{
-    size_t n = first, hn = first_h;
-    for (size_t i = first; i < c->n && c->t[i] <= maxt; i++) {
-        if (c->t[i] < mint)
-            continue;
-        c->t[n] = c->t[i];
-        c->v[n++] = c->v[i];
-    }
-    for (size_t i = first_h; i < c->hn && c->ht[i] <= maxt; i++) {
-        if (c->ht[i] < mint)
-            continue;
-        c->ht[hn] = c->ht[i];
-        c->h[hn++] = c->h[i];
-    }
-    c->n = n;
-    c->hn = hn;
-}
 
 static bool merged_read(struct series *s, int64_t mint, int64_t maxt, struct columns *out,
                         struct err *err)
@@ -235,30 +181,12 @@ static bool merged_read(struct series *s, int64_t mint, int64_t maxt, struct col
     size_t first_run = out->n, first_h_run = out->hn;
     bool ok = true;
 
-    /* Whether a sample fills a gap depends on its neighbors, also on those that the caller does not
-     * need. The result is then the same however the caller divides a range. */
-    const struct time_windows needed = out->needed;
-    int64_t margin_ms = 0;
-    for (size_t i = 0; i < merged->n; i++)
-        margin_ms = max_i64(margin_ms, merged->parts[i].apart_ms);
-    const int64_t from = max_i64(mint, INT64_MIN + margin_ms) - margin_ms;
-    const int64_t to = min_i64(maxt, INT64_MAX - margin_ms) + margin_ms;
-    out->needed.start -= margin_ms;
-    out->needed.length_ms += 2 * margin_ms;
-
     for (size_t i = 0; ok && i < merged->n; i++) {
         size_t second_run = out->n, second_h_run = out->hn;
-        ok = series_read(merged->parts[i].series, from, to, out, err);
-        if (ok && merged->parts[i].apart_ms)
-            drop_nearby_samples(out, first_run, first_h_run, second_run, second_h_run,
-                                merged->parts[i].apart_ms);
+        ok = series_read(merged->parts[i].series, mint, maxt, out, err);
         if (ok)
             columns_join_runs(out, first_run, first_h_run, second_run, second_h_run);
     }
-
-    out->needed = needed;
-    if (margin_ms > 0)
-        keep_range(out, first_run, first_h_run, mint, maxt);
     return ok;
 }
 
@@ -277,12 +205,18 @@ static bool merged_read_counter(struct series *s, int64_t mint, int64_t maxt, st
             return false;
 
         const bool has_floats = out->n > second_run, has_histograms = out->hn > second_h_run;
-        if (merged->parts[i].apart_ms || (has_floats && out->t[second_run] <= newest) ||
-            (has_histograms && out->ht[second_h_run] <= newest)) {
+        const int64_t oldest = min_i64(has_floats ? out->t[second_run] : INT64_MAX,
+                                       has_histograms ? out->ht[second_h_run] : INT64_MAX);
+        if ((has_floats || has_histograms) && oldest <= newest) {
             out->n = first_run;
             out->hn = first_h_run;
             *omitted = omitted_before;
-            return merged_read(s, mint, maxt, out, err);
+
+            /* Usually only the head overlaps a block, so the time before that is still read
+             * fast. */
+            return (oldest == mint ||
+                    merged_read_counter(s, mint, oldest - 1, out, omitted, err)) &&
+                   merged_read(s, oldest, maxt, out, err);
         }
 
         if (has_floats)
@@ -367,7 +301,6 @@ struct source_head {
     struct series_set *set;
     struct series *series; /* The next series, or NULL at the end. */
     size_t order;          /* The position in the caller's list. */
-    int64_t apart_ms;
 
     /* Receives the error of an optional source. If NULL, an error fails the set. A
      * cancellation always does. */
@@ -453,7 +386,7 @@ static void consume_smallest(struct merged_set *merged)
         size_t at = i;
         for (; at > 0 && parts[at - 1].order > head->order; at--)
             parts[at] = parts[at - 1];
-        parts[at] = (struct part){ head->series, head->apart_ms, head->order };
+        parts[at] = (struct part){ head->series, head->order };
 
         const size_t left = 2 * merged->consumed[i] + 1;
         for (size_t child = left; child <= left + 1 && child < merged->n; child++)
@@ -499,12 +432,10 @@ static struct merged_set *merged_set_new(struct arena *arena, size_t n)
     return merged;
 }
 
-static void merged_set_add(struct merged_set *merged, struct series_set *set, int64_t apart_ms,
-                           struct str *warning)
+static void merged_set_add(struct merged_set *merged, struct series_set *set, struct str *warning)
 {
-    merged->heads[merged->n] = (struct source_head){
-        .set = set, .order = merged->n, .apart_ms = apart_ms, .warning = warning
-    };
+    merged->heads[merged->n] =
+        (struct source_head){ .set = set, .order = merged->n, .warning = warning };
     /* Marking the source as consumed makes merged_next() read its first series. */
     merged->consumed[merged->consumed_count++] = merged->n++;
 }
@@ -515,7 +446,7 @@ struct series_set *merge_series_sets(struct arena *arena, struct series_set **v,
         return v[0];
     struct merged_set *merged = merged_set_new(arena, n);
     for (size_t i = 0; i < n; i++)
-        merged_set_add(merged, v[i], /*apart_ms=*/0, /*warning=*/NULL);
+        merged_set_add(merged, v[i], /*warning=*/NULL);
     return &merged->base;
 }
 
@@ -524,7 +455,6 @@ struct series_set *merge_series_sets(struct arena *arena, struct series_set **v,
 struct merged_source {
     struct querier *querier;
     bool optional;
-    int64_t apart_ms;
     struct str warning; /* The source's first error, or empty. */
 };
 struct merged_querier {
@@ -564,7 +494,7 @@ static bool merged_select(struct querier *q, const struct matchers *matchers,
         struct series_set *one;
         struct err source_err = { 0 };
         if (querier_select(source->querier, matchers, &source_hints, &one, &source_err))
-            merged_set_add(all, one, source->apart_ms, source->optional ? &source->warning : NULL);
+            merged_set_add(all, one, source->optional ? &source->warning : NULL);
         else if (!handle_source_error(merged, source, &source_err, err))
             return false;
     }
@@ -766,7 +696,22 @@ struct querier *merge_querier(struct arena *arena, const struct merge_source *so
 
     for (size_t i = 0; i < n; i++)
         merged->sources[i] = (struct merged_source){ .querier = sources[i].querier,
-                                                     .optional = sources[i].optional,
-                                                     .apart_ms = sources[i].apart_ms };
+                                                     .optional = sources[i].optional };
+    return &merged->base;
+}
+
+struct querier *querier_with_warning(struct querier *inner, struct str warning)
+{
+    struct merged_source *source = ARENA_NEW(inner->arena, struct merged_source);
+    *source = (struct merged_source){ .querier = inner, .warning = warning };
+    struct merged_querier *merged = ARENA_NEW(inner->arena, struct merged_querier);
+    *merged = (struct merged_querier){
+        .base = { .ops = &merged_querier_ops,
+                  .arena = inner->arena,
+                  .mint = inner->mint,
+                  .maxt = inner->maxt },
+        .sources = source,
+        .n = 1,
+    };
     return &merged->base;
 }

@@ -3,7 +3,7 @@
  * source is kept.
  *
  * The merged querier owns its sources and closes them. If an optional source, such as a remote read
- * endpoint or a peer, fails, its error becomes a warning (see querier_warnings()) and the result
+ * endpoint, fails, its error becomes a warning (see querier_warnings()) and the result
  * omits its data. ERR_CANCELLED and the timeout of the query are still returned as errors.
  *
  * A select reaches all sources before the first series is read from any of them. Remote sources use
@@ -16,17 +16,15 @@
 struct merge_source {
     struct querier *querier;
     bool optional;
-
-    /* If this is not 0, the source only fills gaps: a sample is dropped if an earlier source has
-     * one of the same series less than apart_ms away. Two servers that scrape a target at nearly
-     * the same time can disagree about the order, which would look like a counter reset. */
-    int64_t apart_ms;
 };
 
 /* Creates a merged querier in the arena and takes ownership of the sources. If there is only one
  * source and it is not optional, returns that source. */
 struct querier *merge_querier(struct arena *arena, const struct merge_source *sources, size_t n,
                               int64_t mint, int64_t maxt);
+
+/* Returns a querier in the same arena that owns `inner`, and has its data and one more warning. */
+struct querier *querier_with_warning(struct querier *inner, struct str warning);
 
 /* Merges sets that are in label order. The sets are read lazily and must outlive the result. */
 struct series_set *merge_series_sets(struct arena *arena, struct series_set **v, size_t n);

@@ -85,7 +85,8 @@ bool policy_sender_is_too_large(struct sender_footprint sender, struct memory_us
 
 bool policy_startup_waits(const struct startup_state *state)
 {
+    if (state->child_ready)
+        return state->child_copying && (state->shard_ready || state->waited_ms < STARTUP_WAIT_MS);
     const bool is_covered = state->peer_ready && !state->child_failed;
-    return !state->child_ready &&
-           state->waited_ms < (is_covered ? STARTUP_WAIT_WITH_PEER_MS : STARTUP_WAIT_MS);
+    return state->waited_ms < (is_covered ? STARTUP_WAIT_WITH_PEER_MS : STARTUP_WAIT_MS);
 }

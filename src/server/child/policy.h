@@ -71,12 +71,15 @@ bool policy_sender_is_too_large(struct sender_footprint sender, struct memory_us
 struct startup_state {
     int64_t waited_ms;
     bool child_ready, child_failed;
-    bool peer_ready; /* Another replica is ready. */
+    bool peer_ready;    /* Another replica is ready. */
+    bool shard_ready;   /* One of the same shard is. */
+    bool child_copying; /* The metrics process is copying samples, and makes progress. */
 };
 
 /* Returns true while the server must not yet report that it is ready. It waits up to 5 s for the
  * metrics process. While another replica is ready and the process has not failed, it waits up to 10
- * minutes, so that a rolling update does not put all replicas into WAL replay at once. */
+ * minutes, so that a rolling update does not put all replicas into WAL replay at once. It then
+ * waits for the copy of samples while a replica of its shard is ready. */
 bool policy_startup_waits(const struct startup_state *state);
 
 #endif

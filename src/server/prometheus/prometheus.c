@@ -19,7 +19,7 @@
 #include "server/prometheus/feature_list.h"
 #include "server/prometheus/ha_tracker.h"
 #include "server/prometheus/remote_storage.h"
-#include "server/prometheus/replica_storage.h"
+#include "server/prometheus/sample_copy.h"
 #include "server/prometheus/scrape_manager.h"
 #include "server/prometheus/shipper.h"
 #include "server/prometheus/store_api.h"
@@ -85,7 +85,7 @@ struct prometheus {
     struct remote_reader *remote_reader;
     struct ha_service *ha_tracker;
     struct shipper_service *shipper;
-    struct replica_storage *replicas; /* NULL if queries do not read from replicas. */
+    struct sample_copy *copy; /* NULL if samples are not copied between replicas. */
     struct store_api store_api;
     struct query_watchdog *watchdog;
     struct backtest_service *backtests;
@@ -239,6 +239,8 @@ struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, str
                          (unsigned long long)rule_files_skipped);
     if (prom->rules)
         conditions.text[BUILTIN_RULE_GROUP_BEHIND] = rules_thread_describe_delay(prom->rules, a);
+    if (prom->copy)
+        conditions.text[BUILTIN_SAMPLE_COPY_FAILING] = sample_copy_describe_failure(prom->copy, a);
     if (blocks_quarantined)
         conditions.text[BUILTIN_BLOCK_QUARANTINED] =
             arena_printf(a,
@@ -264,6 +266,11 @@ struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, str
         conditions.text[BUILTIN_DISK_NEARLY_FULL] =
             STR("The file system of the TSDB is nearly full.");
     return conditions;
+}
+
+bool prometheus_is_copying(struct prometheus *prom)
+{
+    return prom->copy && sample_copy_delays_readiness(prom->copy);
 }
 
 void prometheus_send_alerts(struct prometheus *prom, const struct alert_spec *alerts, size_t n)
@@ -312,6 +319,17 @@ static enum tsdb_compression wal_compression(const struct options *flags)
     return str_eq(flags->tsdb.wal_compression_type, STR("zstd")) ? TSDB_ZSTD : TSDB_SNAPPY;
 }
 
+/* Equal block durations turn compaction off for a Thanos sidecar, which would not upload a block
+ * that has been merged with copied samples. */
+static bool merges_overlaps(const struct process *process)
+{
+    const struct options *flags = process->options;
+    const bool is_compaction_off =
+        flags->tsdb.max_block_duration_ms == flags->tsdb.min_block_duration_ms;
+    return flags->tsdb.allow_overlapping_compaction &&
+           !(is_compaction_off && sample_copy_is_enabled(process));
+}
+
 static bool is_shutdown_overdue(void *arg)
 {
     const struct prometheus *prom = arg;
@@ -341,7 +359,7 @@ static bool open_tsdb(struct prometheus *prom, struct err *err)
         .is_shutdown_overdue = is_shutdown_overdue,
         .shutdown_arg = prom,
         .agent_mode = flags->agent.enabled,
-        .no_overlap_compaction = !flags->tsdb.allow_overlapping_compaction,
+        .no_overlap_compaction = !merges_overlaps(prom->process),
         .no_lock = flags->tsdb.no_lockfile,
         .compression = wal_compression(flags),
         .wal_segment_bytes = (uint64_t)flags->tsdb.wal_segment_bytes,
@@ -434,26 +452,30 @@ unsigned prometheus_promql_features(const struct features *features)
     return enabled;
 }
 
-static bool start_replica_storage(struct prometheus *prom, struct err *err)
+static bool start_sample_copy(struct prometheus *prom, struct err *err)
 {
-    const struct replica_storage_options options = {
-        .process = prom->process,
-        .inner = prom->api.query.storage,
-        .last = tsdb_end_time(prom->db),
-        .now = clock_wall_ms(),
-        .interval_ms = prom->options.config->global.prometheus.scrape.interval_ms,
-        .retention_ms = atomic_load(&prom->api.status.retention_ms)
-    };
+    if (!sample_copy_is_enabled(prom->process)) {
+        if (prom->process->options->query.replica_labels.n)
+            log_warn("Samples are not copied between replicas, because --query.replica-label does "
+                     "that only in combined mode");
+        return true;
+    }
 
-    if (!replica_storage_start(&options, &prom->replicas, err))
+    const struct sample_copy_options options = { .process = prom->process,
+                                                 .config = prom->options.config,
+                                                 .db = prom->db,
+                                                 .queried = prom->api.query.storage,
+                                                 .retention_ms = &prom->api.status.retention_ms,
+                                                 .remaining_ms =
+                                                     &prom->api.status.copy_remaining_ms };
+    if (!sample_copy_start(&options, &prom->copy, err))
         return false;
-    if (prom->replicas)
-        prom->api.query.storage = replica_storage_get(prom->replicas);
+    prom->api.query.storage = sample_copy_storage(prom->copy);
     return true;
 }
 
-/* Stacks the storages that queries read (local, bucket, remote read, replicas) and starts the
- * worker pools. */
+/* Stacks the storages that queries read (local, bucket, remote read) and starts the worker
+ * pools. */
 static bool start_queries(struct prometheus *prom, struct err *err)
 {
     const struct options *flags = prom->process->options;
@@ -502,7 +524,7 @@ static bool start_queries(struct prometheus *prom, struct err *err)
                            : QUERIES_RUNNING_MAX
     };
 
-    return start_replica_storage(prom, err) &&
+    return start_sample_copy(prom, err) &&
            query_pool_start(&query_options, &prom->queries.pools[API_V1_QUERIES], err) &&
            query_pool_start(&write_options, &prom->queries.pools[API_V1_WRITES], err) &&
            query_pool_start(&read_options, &prom->queries.pools[API_V1_READS], err);
@@ -591,6 +613,8 @@ static bool start_rules(struct prometheus *prom, struct err *err)
         .sink = alert_delivery_sink(prom->delivery),
         .delivery = prom->delivery,
         .api = prom->api_rules,
+        .recent_samples = prom->copy ? sample_copy_recent_samples : NULL,
+        .recent_samples_arg = prom->copy,
     };
 
     prom->rules = rules_thread_start(&rules, err);
@@ -691,9 +715,9 @@ void prometheus_receive_gossip(struct prometheus *prom, struct str key, struct s
 
 static bool start_store_api(struct prometheus *prom, struct err *err)
 {
-    prom->store_api = (struct store_api){ .process = prom->process,
-                                          .watchdog = prom->watchdog,
-                                          .api = &prom->api };
+    prom->store_api = (struct store_api){
+        .process = prom->process, .watchdog = prom->watchdog, .api = &prom->api, .copy = prom->copy
+    };
     return store_api_start(&prom->store_api, err);
 }
 
@@ -776,11 +800,10 @@ bool prometheus_check(const struct options *flags, struct fs *fs, struct err *er
     regex_release(origins);
     if (ok && flags->rules.missing_data_grace_ms > ALERT_GRACE_MS_MAX)
         return err_set(err, ERR_INVALID, "--rules.alert.missing-data-grace: must be at most 24h");
-    if (ok && flags->query.replica_labels.n &&
-        (flags->grpc.address.n == 0 || flags->grpc.cert_file.n))
+    if (ok && flags->query.replica_labels.n && flags->grpc.address.n == 0)
         return err_set(
             err, ERR_INVALID,
-            "--query.replica-label: querying replicas requires --grpc-address without TLS");
+            "--query.replica-label: copying samples between replicas requires --grpc-address");
     return ok;
 }
 
@@ -860,7 +883,7 @@ void prometheus_stop(struct prometheus *prom)
     receiver_free(prom->api.ingestion.receiver);
     ha_service_stop(prom->ha_tracker);
     api_rules_free(prom->api_rules);
-    replica_storage_stop(prom->replicas);
+    sample_copy_free(prom->copy);
     remote_reader_free(prom->remote_reader);
     query_log_free(prom->queries.log);
 

@@ -45,6 +45,9 @@ struct api_v1 *prometheus_api(struct prometheus *prom);
  * be called on any thread. */
 struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, struct arena *a);
 
+/* Returns true while readiness should wait for samples from a peer. May be called on any thread. */
+bool prometheus_is_copying(struct prometheus *prom);
+
 /* Sends alerts as if a rule had produced them, and copies them. May be called on any thread until
  * prometheus_quiesce(). */
 void prometheus_send_alerts(struct prometheus *prom, const struct alert_spec *alerts, size_t n);

@@ -3,8 +3,15 @@
 #include "server/prometheus/store_api.h"
 
 #include "base/minmax.h"
+#include "io/grpc/grpc_server.h"
+#include "longterm/copy/stream.h"
+#include "server/prometheus/sample_copy.h"
 #include "server/services/local_api.h"
 #include "server/services/store_server.h"
+
+/* Earlier versions read from their replicas at query time, and still do so during an upgrade. This
+ * replica label in a request asks for the series without external labels. */
+#define STORE_API_AS_STORED "__external__"
 
 #define CONCURRENT_CALLS 20
 
@@ -68,6 +75,18 @@ static bool get_from_api(void *arg, struct arena *a, struct str path_and_query, 
                          err);
 }
 
+static bool serve_copy(void *arg, struct str method, struct str message, const _Atomic int *stop,
+                       store_send *send, void *send_arg, int *status, struct err *err)
+{
+    const struct store_api *store = arg;
+    (void)stop; /* `send` fails once it is set. */
+    if (!store->copy || !str_eq(method, STR(COPY_METHOD)))
+        return false;
+    *status =
+        sample_copy_serve(store->copy, message, send, send_arg, err) ? GRPC_OK : GRPC_UNAVAILABLE;
+    return true;
+}
+
 /* ---- lifecycle ---- */
 
 static struct store_server_options server_options_of(const struct options *flags, struct fs *fs)
@@ -108,6 +127,7 @@ bool store_api_start(struct store_api *store, struct err *err)
     server.source = (struct store_source){ .open = open_parts,
                                            .info = describe_store,
                                            .api_get = get_from_api,
+                                           .query = serve_copy,
                                            .arg = store,
                                            .is_leaf = true };
     store->server = store_server_start(&server, err);

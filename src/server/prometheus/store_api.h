@@ -8,15 +8,12 @@
 #include "server/runtime/options.h"
 #include "server/runtime/process.h"
 
-/* If this is the only replica label of a request, series are returned as stored. Otherwise external
- * labels would replace series labels of the same name. */
-#define STORE_API_AS_STORED "__external__"
-
 struct store_api {
     const struct process *process;
 
     struct query_watchdog *watchdog;
     struct api_v1 *api;          /* Requests read only its TSDB, never data from other servers. */
+    struct sample_copy *copy;    /* NULL if the server has no replicas to serve. */
     struct store_server *server; /* Stop it with store_server_stop(). NULL if no address is set. */
 };
 

@@ -28,7 +28,7 @@ struct alerting_link {
     /* Broadcasts a message to the other replicas by gossip. */
     void (*broadcast)(void *arg, struct str key, struct str bytes);
 
-    /* Returns the hosts of the other tocsin replicas, present or expected, in the arena. The list
+    /* Returns the hosts of the other combined servers of this shard in the arena. The list
      * is maintained only with --query.replica-label. */
     struct str_list (*replicas)(void *arg, struct arena *a);
 

@@ -281,8 +281,8 @@ static const struct flag flags[] = {
     F(PROM_DURATION, query.lookback_delta_ms, "query.lookback-delta", "5m",
       "How far back an instant selector or /federate searches for the latest sample of a series."),
     F(STRS, query.replica_labels, "query.replica-label", NULL,
-      "External label that distinguishes the replicas of this server. Queries then fill the "
-      "periods when this replica was down with samples from its cluster peers, which must serve "
+      "External label that distinguishes the replicas of this server. A starting replica then "
+      "copies the samples that it missed from its cluster peers, which must serve "
       "--grpc-address. The label is removed from alerts. Repeatable.",
       .placeholder = "LABEL"),
 
@@ -380,6 +380,14 @@ static const struct flag flags[] = {
     F(STR, grpc.client_ca_file, "grpc-server-tls-client-ca", "",
       "Require gRPC clients to present a certificate that a CA in this PEM file has signed.",
       .placeholder = "FILE"),
+    F(STR, grpc.peer_ca_file, "grpc-client-tls-ca", "",
+      "PEM file with the CA of the other replicas' gRPC certificates. By default, it is "
+      "--grpc-server-tls-client-ca, or else this server's own certificate.",
+      .placeholder = "FILE"),
+    F(STR, grpc.peer_server_name, "grpc-client-server-name", "",
+      "Name for which the other replicas' gRPC certificates are verified, instead of their IP "
+      "addresses.",
+      .placeholder = "NAME"),
     F(ENUM, grpc.min_tls_version, "grpc-server-tls-min-version", "1.3",
       "Oldest TLS version that the gRPC listener accepts.", .choices = "1.0,1.1,1.2,1.3"),
 

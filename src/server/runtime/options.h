@@ -179,6 +179,7 @@ struct grpc_flag_values {
     struct str key_file;
     struct str client_ca_file;
     struct str min_tls_version;
+    struct str peer_ca_file, peer_server_name; /* For connections to other replicas. */
 };
 
 /* Flags that are accepted for compatibility and have no effect. */

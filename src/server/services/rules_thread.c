@@ -290,6 +290,13 @@ static void add_worker(struct evaluation *evaluation)
 
 static void evaluation_done(void *arg);
 
+static enum recent_samples recent_samples(const struct rules_thread *rules)
+{
+    const struct rules_thread_options *options = &rules->options;
+    return options->recent_samples ? options->recent_samples(options->recent_samples_arg)
+                                   : RECENT_SAMPLES_UNKNOWN;
+}
+
 /* Returns the environment for the active configuration. Each worker adds `arg` and a stop flag. */
 static struct rule_env env_of(const struct rules_thread *rules)
 {
@@ -310,6 +317,7 @@ static struct rule_env env_of(const struct rules_thread *rules)
         .resend_ms = rules->options.resend_ms,
         .outage_tolerance_ms = rules->options.outage_tolerance_ms,
         .grace_ms = rules->options.grace_ms,
+        .restores_at_once = recent_samples(rules) == RECENT_SAMPLES_COPIED,
         .short_restart_ms = rules->options.short_restart_ms,
         .missing_data_grace_ms = rules->options.missing_data_grace_ms,
         .query = { .lookback_ms = rules->options.lookback_ms,
@@ -353,7 +361,10 @@ static void run_schedule(void *arg)
     if (atomic_load(&rules->stopping))
         return;
 
-    while (rule_manager_next(rules->manager, now_ns(), &work))
+    const rule_time began = now_ns();
+    if (recent_samples(rules) == RECENT_SAMPLES_AWAITED)
+        rule_manager_skip_due(rules->manager, began);
+    while (rule_manager_next(rules->manager, began, &work))
         submit_work(rules, &work);
 
     rule_time due = rule_manager_deadline(rules->manager), now = now_ns();

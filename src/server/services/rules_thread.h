@@ -11,7 +11,18 @@
 #include "server/services/api_queries.h"
 
 struct rules_thread;
+/* Whether a starting replica has the samples up to the present. */
+enum recent_samples {
+    RECENT_SAMPLES_UNKNOWN,
+    RECENT_SAMPLES_AWAITED, /* They are being copied from a peer, so evaluations are skipped. */
+    RECENT_SAMPLES_COPIED,  /* They include the peer's rule results and alert states. */
+};
+
 struct rules_thread_options {
+    /* May be NULL. It is called on the rules thread and must not block. */
+    enum recent_samples (*recent_samples)(void *arg);
+    void *recent_samples_arg;
+
     struct fs *fs; /* Reads the rule files, on the main thread. */
     struct reload *reload;
     struct metric_registry *registry;

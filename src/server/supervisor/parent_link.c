@@ -603,6 +603,14 @@ void parent_link_join_reloads(struct parent_link *link)
                &(struct reload_participant){ .arg = link, .ended = reload_ended });
 }
 
+void parent_link_set_copying(struct parent_link *link, bool is_copying)
+{
+    struct buf message = { 0 };
+    if (is_copying)
+        buf_byte(&message, 1);
+    send_message(link, MESSAGE_COPYING, &message);
+}
+
 void parent_link_ready(struct parent_link *link, int64_t settle_ms)
 {
     struct buf files = { 0 }, message = { 0 };

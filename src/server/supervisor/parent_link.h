@@ -38,6 +38,9 @@ void parent_link_set_gossip_receiver(struct parent_link *link,
 /* Registers for the results of reloads. All other participants must have been added. */
 void parent_link_join_reloads(struct parent_link *link);
 
+/* Reports whether readiness should wait for samples from a peer. */
+void parent_link_set_copying(struct parent_link *link, bool is_copying);
+
 /* Reports that the first configuration is applied. The rules will have fresh samples after
  * settle_ms. */
 void parent_link_ready(struct parent_link *link, int64_t settle_ms);

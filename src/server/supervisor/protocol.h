@@ -36,6 +36,7 @@ enum message_type {
     MESSAGE_GROUPS,    /* The ID of each configured rule group, as 8 little-endian bytes. */
     MESSAGE_RULES,     /* 1 hash, 2 count, 3 labels_hash: see alerting_link.set_rules */
     MESSAGE_STATUS,    /* See protocol_conditions_write(). */
+    MESSAGE_COPYING,   /* One byte while readiness should wait for samples from a peer, or empty. */
     MESSAGE_DRAINED,   /* empty: the child has sent its last alerts */
 
     /* In both directions. */

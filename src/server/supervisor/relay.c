@@ -10,6 +10,8 @@
 #include "base/wire/pb.h"
 #include "io/os/clock_io.h"
 
+#include <stdio.h>
+
 /* The channel is not read while the alert thread works on this many bytes of alerts. */
 #define ALERT_BYTES_MAX ((size_t)2 << 20)
 
@@ -192,13 +194,20 @@ void relay_ask_peers(struct supervisor *supervisor)
 static void receive_readiness(struct supervisor *supervisor, struct str message)
 {
     const mono_ms now = loop_now(supervisor->loop);
-    if (str_eq(message, STR(READY_ANSWER))) {
+    const unsigned shard = (unsigned)supervisor->options.process->options->cluster.shard;
+    char answer[16] = READY_ANSWER;
+    if (shard)
+        snprintf(answer, sizeof answer, READY_ANSWER "%u", shard);
+
+    if (str_starts(message, STR(READY_ANSWER))) {
         supervisor->startup.peer_ready_until = mono_add(now, PEER_READY_MS);
+        if (str_eq(message, str_c(answer)))
+            supervisor->startup.shard_ready_until = supervisor->startup.peer_ready_until;
     } else if (supervisor->phase == SUPERVISOR_SERVING &&
                now.ms - supervisor->startup.answered_at.ms >= HEARTBEAT_INTERVAL_MS / 2) {
         supervisor->startup.answered_at = now;
         alertmanager_broadcast(supervisor->options.alerts, STR(SUPERVISOR_GOSSIP_KEY),
-                               STR(READY_ANSWER));
+                               str_c(answer));
     }
 }
 
@@ -239,13 +248,15 @@ void supervisor_receive_gossip(struct supervisor *supervisor, struct str key, st
 
 /* ---- cluster state ---- */
 
+/* A peer announces the hash of its rules once its metrics process has started. */
 static void send_replicas(void *arg)
 {
     struct request *request = arg;
+    const uint64_t shard = (uint64_t)request->supervisor->options.process->options->cluster.shard;
     struct buf message = { 0 };
     for (size_t i = 0; i < request->op.nodes_count; i++) {
         const struct api_node *node = &request->op.nodes[i];
-        if (!node->self && node->tocsin)
+        if (!node->self && node->up && node->rules && node->shard == shard)
             pb_write_str(&message, REPLICAS_FIELD_HOST,
                          str_sub(node->address, 0, str_rfind_byte(node->address, ':')));
     }

@@ -139,11 +139,14 @@ static void report_started(void *arg)
 static void check_startup(struct supervisor *supervisor)
 {
     const mono_ms now = loop_now(supervisor->loop);
-    const struct startup_state state = { .waited_ms = now.ms - supervisor->startup.serving_since.ms,
-                                         .child_ready = child_is_ready(supervisor->child.state),
-                                         .child_failed = supervisor->startup.child_failed,
-                                         .peer_ready = mono_before(
-                                             now, supervisor->startup.peer_ready_until) };
+    const struct startup_state state = {
+        .waited_ms = now.ms - supervisor->startup.serving_since.ms,
+        .child_ready = child_is_ready(supervisor->child.state),
+        .child_failed = supervisor->startup.child_failed,
+        .child_copying = supervisor->child.is_copying,
+        .peer_ready = mono_before(now, supervisor->startup.peer_ready_until),
+        .shard_ready = mono_before(now, supervisor->startup.shard_ready_until),
+    };
     if (supervisor->phase != SUPERVISOR_STARTING)
         return;
     if (policy_startup_waits(&state)) {
@@ -291,6 +294,8 @@ static void receive(void *arg, uint8_t type, struct str payload)
         mutex_unlock(&supervisor->status_lock);
     } else if (type == MESSAGE_READY && child->state == CHILD_STARTING) {
         child_ready(supervisor, payload);
+    } else if (type == MESSAGE_COPYING) {
+        child->is_copying = payload.n > 0;
     } else if (type == MESSAGE_LOADED) {
         reloads_child_loaded(supervisor, payload);
     } else if (type == MESSAGE_DRAINED) {

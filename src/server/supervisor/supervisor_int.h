@@ -30,6 +30,7 @@ struct child {
     struct memory_demand reported_demand;
     bool stop_requested;
     bool has_groups;   /* It has reported its rule groups, which are in supervisor.groups. */
+    bool is_copying;   /* See MESSAGE_COPYING. */
     int64_t settle_ms; /* See parent_link_ready(). */
     int64_t ready_ms;  /* For how long the process was ready. It is set when it exits. */
 };
@@ -71,7 +72,8 @@ struct supervisor {
     struct {
         bool child_failed;
         mono_ms serving_since, peer_ready_until;
-        mono_ms answered_at; /* When this replica last reported that it is ready. */
+        mono_ms shard_ready_until; /* Like peer_ready_until, for the peers of this shard. */
+        mono_ms answered_at;       /* When this replica last reported that it is ready. */
         struct loop_call started_call;
     } startup;
 

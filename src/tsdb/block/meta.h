@@ -41,6 +41,21 @@ struct block_meta {
 struct block_meta block_meta_first(struct ulid ulid, int64_t mint, int64_t maxt);
 void block_meta_deinit(struct block_meta *meta);
 
+/* Returns the metadata for a block of samples that were copied from a replica. It does not count as
+ * in-order. It has level 2 and no sources, so that a Thanos sidecar does not upload it. */
+static inline struct block_meta block_meta_copied(struct ulid ulid, int64_t mint, int64_t maxt)
+{
+    return (struct block_meta){
+        .ulid = ulid, .mint = mint, .maxt = maxt, .level = 2, .from_out_of_order = true
+    };
+}
+
+/* Returns true for such a block, and for a compaction of only such blocks. */
+static inline bool block_meta_is_copied(const struct block_meta *meta)
+{
+    return meta->level > 1 && meta->sources_count == 0 && meta->from_out_of_order;
+}
+
 /* Makes a deep copy. The previous contents of *out are not freed. */
 void block_meta_copy(const struct block_meta *meta, struct block_meta *out);
 

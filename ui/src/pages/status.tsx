@@ -210,6 +210,7 @@ const FACTS = {
   lastConfigTime: "configuration loaded",
   reloadConfigSuccess: "last reload successful",
   storageRetention: "retention",
+  sampleCopyRemaining: "samples left to copy from peers",
   corruptionCount: "WAL corruptions",
 };
 function renderFact(value: unknown) {

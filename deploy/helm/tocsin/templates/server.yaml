@@ -3,8 +3,8 @@
 {{- $labels := include "tocsin.labels" (dict "root" . "component" "server") }}
 {{- $hosts := include "tocsin.hosts" . | splitList " " }}
 {{- $server := .Values.server.enabled }}
-{{- $fillGaps := and $server (gt (int .Values.replicas) 1) (include "tocsin.grpcPermitted" .) }}
-{{- $grpc := or $fillGaps (include "tocsin.hasQuery" .) }}
+{{- $copiesSamples := and $server (gt (int .Values.replicas) 1) (include "tocsin.grpcPermitted" .) }}
+{{- $grpc := or $copiesSamples (include "tocsin.hasQuery" .) }}
 {{- $discovery := and $server .Values.server.discovery }}
 {{- /* The remaining fifth of the volume is for compaction and the alerting data. */}}
 {{- $retentionMi := div (mul (include "tocsin.bytes" .Values.storage.size) 4) (mul 5 1048576) }}
@@ -81,8 +81,8 @@ spec:
         {{- if $grpc }}
         - --grpc-address=0.0.0.0:10901
         {{- end }}
-        {{- if $fillGaps }}
-        - --query.replica-label={{ $.Values.server.replicaLabel }} # Peers fill the gaps of a replica that was down.
+        {{- if $copiesSamples }}
+        - --query.replica-label={{ $.Values.server.replicaLabel }} # A starting replica copies the samples that it missed.
         {{- end }}
         {{- range $.Values.extraArgs }}
         - {{ . | quote }}

@@ -2,6 +2,7 @@
 #include "longterm/shipper/shipper.h"
 
 #include "lib/memfs.h"
+#include "tsdb/block/file.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -292,6 +293,48 @@ static void compacted_block_is_uploaded_if_bucket_lacks_its_data(void **state)
     }
 }
 
+/* Writes a block that was copied from a replica at hour 9, and returns its name. */
+static struct ulid write_copied_block(struct fixture *f, int from_h, int to_h)
+{
+    struct rng rng;
+    rng_seed(&rng, (uint64_t)from_h);
+    struct block_meta meta =
+        block_meta_copied(ulid_new(9 * 3600000, &rng), from_h * 3600000, to_h * 3600000);
+    meta.stats.samples = 5;
+    write_block(f, meta.ulid.text, from_h, to_h, 2, "");
+    assert_true(block_meta_write(memfs_fs(f->disk), PATH("tsdb/%s", meta.ulid.text), &meta,
+                                 &(struct err){ 0 }));
+    return meta.ulid;
+}
+
+/* The lost disk had uploaded the hours up to 6, and the new head begins at hour 9. */
+static void copied_block_is_uploaded_only_into_a_gap(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct err err = { 0 };
+    begin(&f);
+    write_block(&f, ONE, 2, 6, 1, "\"" ONE "\"");
+    assert_int_equal(ship(&f, &err), 2);
+    assert_true(fs_remove_tree(memfs_fs(f.disk), STR("tsdb/" ONE), &err));
+
+    const struct ulid uploaded_before = write_copied_block(&f, 4, 6);
+    const struct ulid lost_head = write_copied_block(&f, 6, 8);
+    const struct ulid beside_new_head = write_copied_block(&f, 8, 10);
+    assert_int_equal(ship(&f, &err), 0);
+
+    write_block(&f, BIG, 9, 10, 1, "\"" BIG "\"");
+    assert_int_equal(ship(&f, &err), 2);
+    assert_true(is_in_bucket(&f, BIG));
+    assert_false(needs(&f, uploaded_before.text) || needs(&f, beside_new_head.text));
+
+    struct block_meta meta;
+    assert_true(block_meta_read(memfs_fs(f.disk), PATH("bucket/%s", lost_head.text), &meta, &err));
+    assert_true(block_meta_has_source(&meta, &lost_head));
+    block_meta_deinit(&meta);
+    end(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -301,6 +344,7 @@ int main(void)
         cmocka_unit_test(block_deleted_before_upload_is_not_an_error),
         cmocka_unit_test(empty_and_compacted_blocks_are_not_uploaded),
         cmocka_unit_test(compacted_block_is_uploaded_if_bucket_lacks_its_data),
+        cmocka_unit_test(copied_block_is_uploaded_only_into_a_gap),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

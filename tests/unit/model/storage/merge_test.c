@@ -331,29 +331,6 @@ static void memory_storage_rejects_the_same_samples_as_tsdb(void **state)
     check(dump(f, merge_first_stores(f, 1, /*optional=*/NULL)), "x:3=7,;");
 }
 
-/* Store 0 has series a every 10 ms, except from 30 to 60. Store 1 has a and b, 4 ms later. Its
- * samples are used only if they are at least 5 ms from those of store 0: in the gap of a, and for
- * all of b. */
-static void gap_filling_storage_drops_samples_near_existing_ones(void **state)
-{
-    struct fixture *f = *state;
-    struct err err = { 0 };
-    struct merge_source src[2] = { { .querier = NULL }, { .optional = true, .apart_ms = 5 } };
-    for (int64_t t = 0; t <= 100; t += 10) {
-        if (t < 30 || t > 60)
-            put(f->st[0], "a", t, (double)t);
-        put(f->st[1], "a", t + 4, (double)t);
-        put(f->st[1], "b", t + 4, (double)t);
-    }
-    for (size_t i = 0; i < 2; i++)
-        assert_true(
-            storage_querier(f->st[i], &f->arena, INT64_MIN, INT64_MAX, &src[i].querier, &err));
-    struct querier *q = merge_querier(&f->arena, src, 2, INT64_MIN, INT64_MAX);
-    check(dump(f, q), "a:0=0,10=10,20=20,34=30,44=40,54=50,64=60,70=70,80=80,90=90,100=100,;"
-                      "b:4=0,14=10,24=20,34=30,44=40,54=50,64=60,74=70,84=80,94=90,104=100,;");
-    querier_close(q);
-}
-
 /* ---- many sources against a model ---- */
 
 enum { SOURCES_MAX = 7, NAMES = 6, INSTANTS = 12 };
@@ -485,7 +462,7 @@ struct model {
 };
 
 /* Fills the model with random sources and returns their merged querier. Each source has about half
- * of the series, and may be optional, fill only gaps, or fail at some series. */
+ * of the series, and may be optional or fail at some series. */
 static struct querier *model_init(struct model *m, struct rng *rng, struct arena *a)
 {
     static const struct series_ops series_ops = { .read = source_read, .chunks = source_chunks };
@@ -500,8 +477,7 @@ static struct querier *model_init(struct model *m, struct rng *rng, struct arena
                               .set.ops = &set_ops,
                               .number = i,
                               .fails_at = rng_below(rng, 25) };
-        m->how[i] = (struct merge_source){ &s->base, m->n == 1 || rng_below(rng, 3),
-                                           (int64_t)rng_below(rng, 3) };
+        m->how[i] = (struct merge_source){ &s->base, m->n == 1 || rng_below(rng, 3) };
         for (size_t k = 0; k < NAMES; k++) {
             m->names[k] = (struct label){ STR("n"), str_of(&"abcdef"[k], 1) };
             if (rng_below(rng, 2))
@@ -568,9 +544,8 @@ static void check_chunks(const struct model *m, size_t name, struct series *s)
     buf_deinit(&got);
 }
 
-/* Checks the samples of a merged series. At each time the first source with a sample wins, unless
- * an earlier source supplied one less than apart_ms away. A sample's value identifies its
- * source. */
+/* Checks the samples of a merged series. At each time the first source with a sample wins. A
+ * sample's value identifies its source. */
 static void check_samples(const struct model *m, size_t name, struct series *s)
 {
     uint8_t kinds[INSTANTS] = { 0 };
@@ -580,11 +555,7 @@ static void check_samples(const struct model *m, size_t name, struct series *s)
     for (size_t i = 0; i < m->n; i++) {
         const struct source_series *own = model_series(m, i, name, /*listed=*/false);
         for (int64_t t = 0; own && t < INSTANTS; t++) {
-            bool is_free = own->kinds[t] && !kinds[t];
-            for (int64_t u = 0; u < INSTANTS; u++)
-                is_free =
-                    is_free && !(kinds[u] && from[u] < i && llabs(u - t) < m->how[i].apart_ms);
-            if (is_free)
+            if (own->kinds[t] && !kinds[t])
                 kinds[t] = own->kinds[t], from[t] = i;
         }
     }
@@ -775,8 +746,6 @@ int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(gap_filling_storage_drops_samples_near_existing_ones, setup,
-                                        teardown),
         T(merged_series_are_unique_and_in_label_order),
         T(merge_of_equal_timestamps_prefers_first_storage),
         T(label_values_of_storages_are_merged_sorted_and_limited),

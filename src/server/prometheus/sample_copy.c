@@ -1,0 +1,693 @@
+/* Each run of the thread probes the peers that are due, copies at most one window, and publishes
+ * the status that the other threads read. longterm/copy/plan.h makes the decisions. */
+#include "server/prometheus/sample_copy.h"
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/minmax.h"
+#include "base/utf8.h"
+#include "io/grpc/grpc_client.h"
+#include "io/grpc/grpc_server.h"
+#include "io/os/clock_io.h"
+#include "io/os/disk_space.h"
+#include "io/os/periodic_task.h"
+#include "longterm/copy/stream.h"
+#include "model/storage/merge.h"
+
+#include <malloc.h>
+
+enum {
+    /* Gossip gets this long to find the replicas. If they appear later, rules still begin to wait
+     * for them until LATE_MEMBERS_MS. */
+    MEMBERS_MS = 5000,
+    LATE_MEMBERS_MS = 15000,
+    RULES_WAIT_MS_MAX = 60000,
+    READINESS_STALL_MS = 120000,
+    FAILURE_ALERT_MS = 30000,
+
+    /* The deferred window reaches this far around the start at most. It must end before the rules
+     * stop waiting. */
+    BEFORE_START_MS = 60000,
+    AFTER_START_MS_MAX = 50000,
+    CONTEXT_MS_MIN = 5 * 60 * 1000,
+    CLOCK_TOLERANCE_MS = 5000,
+
+    ACTIVE_INTERVAL_MS = 500,
+    IDLE_INTERVAL_MS = 5000,
+    PROBE_TIMEOUT_MS = 3000,
+    TRANSFER_IDLE_MS = 60000,
+    RETRY_MS_MIN = 5000,
+    RETRY_MS_MAX = 60000,
+
+    /* Old windows have the size of a block after this many compactions. */
+    OLD_WINDOW_COMPACTIONS = 2,
+    FILE_BYTES_MAX = 65536,
+    EVICT_BYTES = 8 << 20,
+};
+
+#define LOOPBACK_PATTERN "(localhost|127\\.[0-9.]+|\\[::1\\])(:[0-9]+)?"
+
+struct copy_stats {
+    struct gauge remaining_seconds;
+};
+
+static const struct metric_desc metrics[] = {
+    METRIC(GAUGE, struct copy_stats, remaining_seconds, "tocsin_sample_copy_remaining_seconds",
+           "Length of the periods whose samples this replica has yet to copy from its peers."),
+};
+
+struct copy_status {
+    struct intervals missing, remaining;
+    enum recent_samples recent;
+    bool is_waiting; /* See struct copy_state. */
+    bool is_incomplete;
+    mono_ms progress_at;
+    mono_ms failing_since; /* MONO_NEVER unless a remaining period cannot be copied. */
+    struct err failure;    /* The last one. */
+};
+
+struct sample_copy {
+    /* These fields do not change after the start. */
+    struct storage storage;
+    struct sample_copy_options options;
+    mono_ms started;
+    int64_t context_ms;
+    struct periodic_task task;
+    struct copy_stats stats;
+    atomic_bool is_stopping;
+
+    /* These belong to the thread of the copy. */
+    struct copy_plan plan;
+    struct buf saved; /* The content of the file of missing periods. */
+    struct grpc_client *client;
+    struct tls_client *tls;
+    struct matcher not_loopback;
+    struct rng rng;
+    struct arena arena; /* It is reset for each run. */
+    mono_ms retry_at;
+    int64_t retry_ms;
+
+    struct mutex lock; /* Protects `status`, which only the thread of the copy changes. */
+    struct copy_status status;
+};
+
+static int64_t running_ms(const struct sample_copy *copy)
+{
+    return clock_mono().ms - copy->started.ms;
+}
+
+static void assign_periods(struct intervals *to, const struct intervals *from)
+{
+    to->n = 0;
+    for (size_t i = 0; i < from->n; i++)
+        intervals_add(to, from->v[i]);
+}
+
+/* Sets the shard and the replica of this server. Returns false before its first configuration. */
+static bool identify(const struct sample_copy *copy, struct copy_state *state)
+{
+    const struct process *process = copy->options.process;
+    struct labels external = { 0 };
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const bool is_configured = reload_external_labels(process->reload, &arena, &external);
+    const struct labels shared =
+        labels_without(&arena, external, process->options->query.replica_labels);
+    state->shard = labels_fingerprint(shared) + (uint64_t)process->options->cluster.shard;
+    state->replica = labels_fingerprint(external);
+    arena_deinit(&arena);
+    return is_configured;
+}
+
+/* Accounts for one message on either side, and fails if memory is short. Pages of blocks that are
+ * read only for the copy leave the process again. *unevicted_bytes starts at 0. */
+static bool limit_memory(const struct sample_copy *copy, size_t message_bytes,
+                         size_t *unevicted_bytes, struct err *err)
+{
+    *unevicted_bytes += message_bytes;
+    if (*unevicted_bytes >= EVICT_BYTES) {
+        *unevicted_bytes = 0;
+        tsdb_evict_block_pages(copy->options.db);
+    }
+    return memory_check(copy->options.process->memory, MEMORY_QUERIES, message_bytes,
+                        message_bytes) == MEMORY_GRANT ||
+           err_set(err, ERR_LIMIT, "memory is short");
+}
+
+/* ---- Serving peers ---- */
+
+struct served_call {
+    const struct sample_copy *copy;
+    store_send *send;
+    void *arg;
+    size_t unevicted_bytes;
+};
+
+static bool send_to_peer(void *arg, struct str message, struct err *err)
+{
+    struct served_call *call = arg;
+    return limit_memory(call->copy, message.n, &call->unevicted_bytes, err) &&
+           (call->send(call->arg, message) || err_set(err, ERR_CANCELLED, "the client has gone"));
+}
+
+bool sample_copy_serve(struct sample_copy *copy, struct str request, store_send *send, void *arg,
+                       struct err *err)
+{
+    struct storage *storage = tsdb_storage(copy->options.db);
+    struct copy_state state = { .now = clock_wall_ms() };
+    if (!identify(copy, &state))
+        return err_set(err, ERR_UNAVAILABLE, "the server is starting");
+
+    mutex_lock(&copy->lock);
+    assign_periods(&state.missing, &copy->status.missing);
+    state.is_waiting = copy->status.is_waiting;
+    mutex_unlock(&copy->lock);
+    if (!storage_start_time(storage, &state.oldest))
+        state.oldest = INT64_MAX;
+
+    struct served_call call = { .copy = copy, .send = send, .arg = arg };
+    const bool ok = copy_serve(storage, &state, request, send_to_peer, &call, err);
+    intervals_deinit(&state.missing);
+    if (request.n > 0)
+        malloc_trim(0);
+    return ok;
+}
+
+/* ---- The file of missing periods ---- */
+
+static struct str periods_path(struct sample_copy *copy)
+{
+    return arena_printf(&copy->arena, "%.*s/away",
+                        STR_ARG(copy->options.process->options->tsdb.path));
+}
+
+static bool save_periods(struct sample_copy *copy, struct err *err)
+{
+    struct buf text = { 0 };
+    copy_periods_encode(&text, &copy->plan.missing);
+    const bool ok =
+        str_eq(buf_view(&text), buf_view(&copy->saved)) ||
+        fs_replace_file(copy->options.process->fs, periods_path(copy), buf_view(&text), err);
+    if (ok) {
+        buf_reset(&copy->saved);
+        buf_str(&copy->saved, buf_view(&text));
+    }
+    buf_deinit(&text);
+    return ok;
+}
+
+/* Loads the earlier periods, and adds the one around this start. */
+static void record_start(struct sample_copy *copy, const struct config *config)
+{
+    const struct process *process = copy->options.process;
+    struct err err = { 0 };
+    if (!fs_read_file(process->fs, periods_path(copy), FILE_BYTES_MAX, &copy->saved, &err))
+        buf_reset(&copy->saved); /* The file does not exist at the first start. */
+    copy_periods_decode(buf_view(&copy->saved), &copy->plan.missing);
+
+    /* Each target is scraped within one interval after its discovery. */
+    int64_t interval_ms = 0;
+    for (size_t i = 0; i < config->prometheus.jobs_count; i++)
+        interval_ms = max_i64(interval_ms, config->prometheus.jobs[i]->settings.interval_ms);
+    const int64_t first_scrapes_ms =
+        interval_ms ? process->options->scrape.discovery_reload_interval_ms + interval_ms : 0;
+    interval_ms = max_i64(interval_ms, config->global.prometheus.evaluation_interval_ms);
+    copy->context_ms = max_i64(2 * interval_ms, CONTEXT_MS_MIN);
+
+    const wall_ms now = copy->plan.started_at;
+    const wall_ms newest = min_i64(tsdb_end_time(copy->options.db), now);
+    const wall_ms end = now + min_i64(first_scrapes_ms, AFTER_START_MS_MAX);
+    intervals_add(&copy->plan.missing,
+                  (struct interval){ max_i64(newest, interval_ms) - interval_ms, end });
+    copy->plan.deferred = (struct interval){ now - BEFORE_START_MS, end };
+    if (!save_periods(copy, &err))
+        log_warn("Failed to record the period that this replica has missed", LOG_ERR(&err));
+}
+
+/* ---- Calling peers ---- */
+
+/* Replicas authenticate with their server certificates, and by default trust the CA of clients. */
+static struct http_tls_config tls_config_of(const struct options *flags)
+{
+    struct http_tls_config config = { .ca_file = flags->grpc.peer_ca_file,
+                                      .cert_file = flags->grpc.cert_file,
+                                      .key_file = flags->grpc.key_file,
+                                      .server_name = flags->grpc.peer_server_name };
+    if (config.ca_file.n == 0)
+        config.ca_file =
+            flags->grpc.client_ca_file.n ? flags->grpc.client_ca_file : flags->grpc.cert_file;
+    return config;
+}
+
+static struct grpc_request request_to(struct sample_copy *copy, const struct copy_peer *peer)
+{
+    const struct str address = copy->options.process->options->grpc.address;
+    const struct str port = str_from(address, str_rfind_byte(address, ':') + 1);
+    return (struct grpc_request){
+        .target =
+            arena_printf(&copy->arena, "%.*s:%.*s", STR_ARG(buf_view(&peer->host)), STR_ARG(port)),
+        .tls = copy->tls,
+        .method = STR(COPY_METHOD),
+        .bytes_max = FILE_BYTES_MAX,
+    };
+}
+
+/* Updates a peer from the first message of the response to a request from requested_at. */
+static bool receive_state(struct sample_copy *copy, struct copy_peer *peer, struct str message,
+                          wall_ms requested_at, struct err *err)
+{
+    struct copy_state own;
+    (void)identify(copy, &own);
+    if (!copy_state_decode(message, &peer->state, err))
+        return false;
+
+    const bool is_replica = peer->state.shard == own.shard && peer->state.replica != own.replica;
+    if (!is_replica && peer->kind != COPY_PEER_OTHER)
+        log_warn("Not copying samples from a peer; its external labels must differ in the replica "
+                 "label, and only in that",
+                 LOG_STR("peer", buf_view(&peer->host)));
+    peer->kind = is_replica ? COPY_PEER_REPLICA : COPY_PEER_OTHER;
+
+    /* Shifted samples would make counters jump. */
+    if (peer->state.now < requested_at - CLOCK_TOLERANCE_MS ||
+        peer->state.now > clock_wall_ms() + CLOCK_TOLERANCE_MS)
+        return err_set(err, ERR_INVALID, "the clocks differ by more than five seconds");
+    return true;
+}
+
+static void record_failure(struct sample_copy *copy, const struct copy_peer *peer, struct err err)
+{
+    err_wrap(&err, "copy from %.*s", STR_ARG(buf_view(&peer->host)));
+    mutex_lock(&copy->lock);
+    copy->status.failure = err;
+    mutex_unlock(&copy->lock);
+}
+
+static void probe_peer(struct sample_copy *copy, struct copy_peer *peer)
+{
+    const wall_ms requested_at = clock_wall_ms();
+    struct grpc_request request = request_to(copy, peer);
+    request.timeout_ms = PROBE_TIMEOUT_MS;
+    (void)grpc_request_all(copy->client, &request, 1, &copy->is_stopping);
+
+    struct str rest = buf_view(&request.messages), message = STR_EMPTY;
+    (void)grpc_next(&rest, &message);
+    peer->is_reachable =
+        request.ok && receive_state(copy, peer, message, requested_at, &request.err);
+    if (request.status == GRPC_UNIMPLEMENTED)
+        peer->kind = COPY_PEER_OTHER;
+    else if (!peer->is_reachable)
+        record_failure(copy, peer, request.err);
+    peer->probe_at = mono_add(clock_mono(), peer->is_reachable ? ACTIVE_INTERVAL_MS : RETRY_MS_MIN);
+    buf_deinit(&request.messages);
+}
+
+static void probe_peers(struct sample_copy *copy)
+{
+    const struct process *process = copy->options.process;
+    const struct http_tls_config tls_config = tls_config_of(process->options);
+    struct tls_client *renewed = copy->tls ? tls_client_reload(copy->tls, &tls_config) : NULL;
+    if (renewed) {
+        tls_client_release(copy->tls);
+        copy->tls = renewed;
+    }
+
+    const struct str_list hosts = process->alerting->replicas(process->alerting->arg, &copy->arena);
+    copy_plan_set_members(&copy->plan, clock_mono(), hosts);
+    for (size_t i = 0; i < copy->plan.peers_count; i++) {
+        struct copy_peer *peer = &copy->plan.peers[i];
+        if (str_list_has(&hosts, buf_view(&peer->host)) &&
+            !mono_before(clock_mono(), peer->probe_at))
+            probe_peer(copy, peer);
+    }
+}
+
+/* ---- Copying a window ---- */
+
+struct transfer {
+    struct sample_copy *copy;
+    struct copy_peer *peer;
+    struct copy_receiver *receiver;
+    wall_ms requested_at;
+    uint64_t retained_bytes_max; /* Retention would delete a larger block at once. */
+    size_t messages_count, unevicted_bytes;
+};
+
+static bool exceeds_retention(const struct transfer *transfer)
+{
+    return copy_receiver_bytes(transfer->receiver) >= transfer->retained_bytes_max;
+}
+
+static bool receive_message(void *arg, struct str message, struct err *err)
+{
+    struct transfer *transfer = arg;
+    struct sample_copy *copy = transfer->copy;
+
+    /* The address may belong to another server or another disk by now. */
+    if (transfer->messages_count++ == 0 &&
+        !receive_state(copy, transfer->peer, message, transfer->requested_at, err))
+        return false;
+    if (transfer->peer->kind != COPY_PEER_REPLICA)
+        return err_set(err, ERR_INVALID, "the peer is no longer a replica of this server");
+
+    struct disk_space disk;
+    if (exceeds_retention(transfer))
+        return err_set(err, ERR_LIMIT, "the samples exceed the size limit of the retention");
+    if (disk_space_measure(copy->options.process->options->tsdb.path, &disk) && disk.is_nearly_full)
+        return err_set(err, ERR_LIMIT, "the local disk is nearly full");
+
+    /* Repeating a window that has failed is no progress. */
+    mutex_lock(&copy->lock);
+    if (!mono_before(copy->status.failing_since, MONO_NEVER))
+        copy->status.progress_at = clock_mono();
+    mutex_unlock(&copy->lock);
+    return limit_memory(copy, message.n, &transfer->unevicted_bytes, err) &&
+           copy_receiver_add(transfer->receiver, message, err);
+}
+
+/* Copies a window into the TSDB, and sets *samples to their number. */
+static bool run_transfer(struct transfer *transfer, struct str message, uint64_t *samples,
+                         struct err *err)
+{
+    struct sample_copy *copy = transfer->copy;
+    struct grpc_request request = request_to(copy, transfer->peer);
+    request.message = message;
+    request.idle_timeout_ms = TRANSFER_IDLE_MS;
+    request.bytes_max = COPY_MESSAGE_BYTES_MAX;
+    request.receive = receive_message;
+    request.receive_arg = transfer;
+    (void)grpc_request_all(copy->client, &request, 1, &copy->is_stopping);
+    buf_deinit(&request.messages);
+    return request.ok ? copy_receiver_finish(transfer->receiver, samples, err)
+                      : err_copy(err, &request.err);
+}
+
+/* Copies a window and updates the plan. Returns false after a failure, which it logs. */
+static bool copy_window(struct sample_copy *copy, struct copy_peer *peer, struct interval window)
+{
+    const wall_ms now = clock_wall_ms();
+    const struct copy_receiver_options options = {
+        .window = window,
+        .gaps = { .context_ms = copy->context_ms, .started_at = copy->plan.started_at, .now = now },
+        .local = tsdb_storage(copy->options.db),
+        .fs = copy->options.process->fs,
+        .dir = copy->options.process->options->tsdb.path,
+        .ulid = ulid_new(now, &copy->rng),
+    };
+
+    /* Every series has an empty value for the empty name. */
+    struct matcher any_series = { .op = MATCH_EQ, .name = STR_EMPTY, .value = STR_EMPTY };
+    const bool is_other_machine = matcher_matches_value(&copy->not_loopback, buf_view(&peer->host));
+    const struct matchers matchers = { is_other_machine ? &copy->not_loopback : &any_series, 1 };
+    struct buf request = { 0 };
+    struct transfer transfer = { .copy = copy,
+                                 .peer = peer,
+                                 .receiver = copy_receiver_new(&options, &matchers, &request),
+                                 .requested_at = now,
+                                 .retained_bytes_max =
+                                     tsdb_retention_room_bytes(copy->options.db, window.maxt) };
+
+    /* A copied block hides the older gaps from the next start, so those must be saved first. */
+    uint64_t samples = 0;
+    struct err err = { 0 };
+    bool ok =
+        save_periods(copy, &err) && run_transfer(&transfer, buf_view(&request), &samples, &err);
+    const bool is_past_retention = !ok && exceeds_retention(&transfer);
+    copy_receiver_free(transfer.receiver);
+    buf_deinit(&request);
+    malloc_trim(0);
+    ok = ok && (samples == 0 || tsdb_load_blocks(copy->options.db, &err));
+
+    const struct log_field host = LOG_STR("peer", buf_view(&peer->host));
+    const struct log_field from = LOG_TIME("from", wire_time_from_ms(window.mint));
+    const struct log_field to = LOG_TIME("to", wire_time_from_ms(window.maxt));
+    if (ok) {
+        copy_plan_copied(&copy->plan, peer, window);
+        log_info("Copied missed samples from a peer", host, from, to, LOG_INT("samples", samples));
+    } else if (is_past_retention) {
+        copy_plan_forget_before(&copy->plan, window.maxt + 1);
+        log_info("Not copying older samples, because retention by size would delete them", to);
+    } else if (!atomic_load(&copy->is_stopping)) {
+        intervals_add(&peer->failed, window);
+        peer->probe_at = clock_mono();
+        record_failure(copy, peer, err);
+        log_warn("Failed to copy missed samples from a peer", host, from, to, LOG_ERR(&err));
+    }
+
+    /* If this fails, the next start only compares the window again. */
+    (void)save_periods(copy, &err);
+    return ok || is_past_retention;
+}
+
+/* ---- The status ---- */
+
+static bool is_finding_members(const struct sample_copy *copy)
+{
+    return copy->options.process->options->cluster.peers.n > 0 && copy->plan.peers_count == 0 &&
+           running_ms(copy) < MEMBERS_MS;
+}
+
+/* Decides whether the rules wait. When they stop, the evaluations that they have skipped become a
+ * missing period. */
+static enum recent_samples advance_rules(struct sample_copy *copy, bool should_wait)
+{
+    struct copy_plan *plan = &copy->plan;
+    const enum recent_samples before = copy->status.recent;
+    const int64_t elapsed_ms = running_ms(copy);
+    const bool may_begin = before == RECENT_SAMPLES_UNKNOWN && elapsed_ms < LATE_MEMBERS_MS;
+    if (before != RECENT_SAMPLES_AWAITED && !may_begin)
+        return before;
+    if (elapsed_ms < RULES_WAIT_MS_MAX && (should_wait || is_finding_members(copy)))
+        return RECENT_SAMPLES_AWAITED;
+    if (intervals_overlap(&plan->missing, plan->started_at, plan->deferred.maxt))
+        return RECENT_SAMPLES_UNKNOWN;
+
+    plan->deferred = (struct interval){ plan->deferred.maxt + 1,
+                                        plan->started_at + min_i64(elapsed_ms, RULES_WAIT_MS_MAX) };
+    intervals_add(&plan->missing, plan->deferred);
+    return RECENT_SAMPLES_COPIED;
+}
+
+/* A failure lasts through its retries, so it may be cleared only after a success or when idle. */
+static void publish_status(struct sample_copy *copy, bool may_clear_failure)
+{
+    struct copy_status *status = &copy->status;
+    struct copy_outlook outlook = copy_plan_outlook(&copy->plan);
+    const enum recent_samples recent = advance_rules(copy, outlook.rules_should_wait);
+    intervals_deinit(&outlook.remaining);
+    outlook = copy_plan_outlook(&copy->plan);
+
+    int64_t remaining_ms = 0;
+    for (size_t i = 0; i < outlook.remaining.n; i++)
+        remaining_ms += outlook.remaining.v[i].maxt - outlook.remaining.v[i].mint + 1;
+    atomic_store(copy->options.remaining_ms, remaining_ms);
+    gauge_set(&copy->stats.remaining_seconds, (double)remaining_ms / 1000);
+
+    if (remaining_ms > 0 && status->remaining.n == 0)
+        log_info("Copying missed samples from peers", LOG_DUR("remaining", remaining_ms));
+    if (remaining_ms == 0 && status->remaining.n > 0)
+        log_info("No peer has further samples that this replica has missed");
+    if (outlook.is_stuck && !mono_before(status->failing_since, MONO_NEVER))
+        log_warn("Some missed samples cannot be copied at present", LOG_ERR(&status->failure));
+
+    mutex_lock(&copy->lock);
+    assign_periods(&status->missing, &copy->plan.missing);
+    assign_periods(&status->remaining, &outlook.remaining);
+    status->recent = recent;
+    status->is_waiting = recent == RECENT_SAMPLES_AWAITED && outlook.has_complete_source;
+    status->is_incomplete = remaining_ms > 0 || is_finding_members(copy);
+    if (outlook.is_stuck)
+        status->failing_since = mono_min(status->failing_since, clock_mono());
+    else if (may_clear_failure)
+        status->failing_since = MONO_NEVER;
+    mutex_unlock(&copy->lock);
+    intervals_deinit(&outlook.remaining);
+}
+
+enum recent_samples sample_copy_recent_samples(void *arg)
+{
+    struct sample_copy *copy = arg;
+    mutex_lock(&copy->lock);
+    const enum recent_samples recent = copy->status.recent;
+    mutex_unlock(&copy->lock);
+
+    /* The thread of the copy may be blocked when the wait ends. */
+    const bool is_overdue =
+        recent == RECENT_SAMPLES_AWAITED && running_ms(copy) >= RULES_WAIT_MS_MAX;
+    return is_overdue ? RECENT_SAMPLES_UNKNOWN : recent;
+}
+
+bool sample_copy_delays_readiness(struct sample_copy *copy)
+{
+    mutex_lock(&copy->lock);
+    const bool delays = copy->status.is_incomplete &&
+                        clock_mono().ms - copy->status.progress_at.ms < READINESS_STALL_MS;
+    mutex_unlock(&copy->lock);
+    return delays;
+}
+
+struct str sample_copy_describe_failure(struct sample_copy *copy, struct arena *arena)
+{
+    struct buf text = { 0 };
+    mutex_lock(&copy->lock);
+    if (!mono_before(clock_mono(), mono_add(copy->status.failing_since, FAILURE_ALERT_MS))) {
+        buf_c(&text, "This replica lacks samples that a peer may have. Do not delete another disk. "
+                     "The last error was: ");
+        utf8_append_valid(&text, err_text(&copy->status.failure));
+    }
+    mutex_unlock(&copy->lock);
+    return arena_str_take(arena, &text);
+}
+
+/* ---- The thread ---- */
+
+/* Returns the next window like copy_plan_next(). If only failed ones are left, they are retried
+ * with a backoff. */
+static struct copy_peer *next_window(struct sample_copy *copy, struct interval *window)
+{
+    struct copy_peer *peer = copy_plan_next(&copy->plan, window);
+    if (peer || mono_before(clock_mono(), copy->retry_at))
+        return peer;
+
+    for (size_t i = 0; i < copy->plan.peers_count; i++)
+        copy->plan.peers[i].failed.n = 0;
+    peer = copy_plan_next(&copy->plan, window);
+    copy->retry_ms = peer ? min_i64(2 * copy->retry_ms, RETRY_MS_MAX) : RETRY_MS_MIN;
+    return peer;
+}
+
+static int64_t run_copy(void *arg)
+{
+    struct sample_copy *copy = arg;
+    if (atomic_load(&copy->is_stopping) || !identify(copy, &(struct copy_state){ 0 }))
+        return ACTIVE_INTERVAL_MS;
+
+    arena_reset(&copy->arena);
+    const int64_t retention_ms = atomic_load(copy->options.retention_ms);
+    if (retention_ms > 0)
+        copy_plan_forget_before(&copy->plan, clock_wall_ms() - retention_ms);
+    probe_peers(copy);
+
+    struct interval window;
+    struct copy_peer *peer = next_window(copy, &window);
+    publish_status(copy, /*may_clear_failure=*/!peer);
+    if (peer) {
+        const bool ok = copy_window(copy, peer, window);
+        if (!ok)
+            copy->retry_at = mono_add(clock_mono(), copy->retry_ms);
+        publish_status(copy, /*may_clear_failure=*/ok);
+        return 0;
+    }
+
+    if (copy->plan.missing.n == 0)
+        return PERIODIC_SUSPEND;
+    return running_ms(copy) < RULES_WAIT_MS_MAX ? ACTIVE_INTERVAL_MS : IDLE_INTERVAL_MS;
+}
+
+/* ---- The warning for queries ---- */
+
+static struct sample_copy *copy_of(struct storage *storage)
+{
+    return container_of(storage, struct sample_copy, storage);
+}
+
+static bool open_querier(struct storage *storage, struct arena *arena, int64_t mint, int64_t maxt,
+                         struct querier **out, struct err *err)
+{
+    struct sample_copy *copy = copy_of(storage);
+    mutex_lock(&copy->lock);
+    const bool is_incomplete = intervals_overlap(&copy->status.remaining, mint, maxt);
+    mutex_unlock(&copy->lock);
+
+    if (!storage_querier(copy->options.queried, arena, mint, maxt, out, err))
+        return false;
+    if (is_incomplete)
+        *out =
+            querier_with_warning(*out, STR("the result may be incomplete, because this replica is "
+                                           "still copying samples of this period from its peers"));
+    return true;
+}
+
+static bool open_appender(struct storage *storage, const struct append_options *options,
+                          struct appender **out, struct err *err)
+{
+    return storage_appender(copy_of(storage)->options.queried, options, out, err);
+}
+
+static bool start_time(struct storage *storage, int64_t *t)
+{
+    return storage_start_time(copy_of(storage)->options.queried, t);
+}
+
+static const struct storage_ops storage_ops = { .querier = open_querier,
+                                                .appender = open_appender,
+                                                .start_time = start_time };
+
+struct storage *sample_copy_storage(struct sample_copy *copy)
+{
+    return &copy->storage;
+}
+
+/* ---- Life cycle ---- */
+
+bool sample_copy_is_enabled(const struct process *process)
+{
+    return process->options->query.replica_labels.n > 0 && process->alerting &&
+           !process->options->agent.enabled;
+}
+
+bool sample_copy_start(const struct sample_copy_options *options, struct sample_copy **out,
+                       struct err *err)
+{
+    const struct process *process = options->process;
+    struct sample_copy *copy = MEM_NEW(struct sample_copy);
+    *out = copy;
+    *copy = (struct sample_copy){
+        .storage = { &storage_ops },
+        .options = *options,
+        .started = clock_mono(),
+        .plan = { .started_at = clock_wall_ms(),
+                  .recent_window_ms = tsdb_block_range_ms(options->db, /*compactions=*/0),
+                  .old_window_ms = tsdb_block_range_ms(options->db, OLD_WINDOW_COMPACTIONS) },
+        .client = grpc_client_new(),
+        .retry_ms = RETRY_MS_MIN,
+        .status = { .progress_at = clock_mono(), .failing_since = MONO_NEVER },
+    };
+    err_set(&copy->status.failure, ERR_UNAVAILABLE, "the peer has left the cluster");
+    mutex_init(&copy->lock);
+    arena_init(&copy->arena, ARENA_NO_LIMIT);
+    rng_seed(&copy->rng, ~process->seed); /* The TSDB names its blocks from the seed itself. */
+    metric_registry_add(process->registry, metrics, ARRAY_LEN(metrics), &copy->stats,
+                        /*collect=*/NULL, /*arg=*/NULL);
+
+    if (process->options->grpc.cert_file.n) {
+        const struct http_tls_config tls_config = tls_config_of(process->options);
+        copy->tls = tls_client_load(&tls_config, process->fs, err);
+        if (!copy->tls)
+            return err_wrap(err, "TLS for copying samples from replicas");
+    }
+
+    record_start(copy, options->config);
+    publish_status(copy, /*may_clear_failure=*/true);
+    return matcher_init(&copy->not_loopback, MATCH_NRE, STR("instance"), STR(LOOPBACK_PATTERN),
+                        err) &&
+           periodic_task_start(&copy->task, "sample-copy", run_copy, copy, err);
+}
+
+void sample_copy_free(struct sample_copy *copy)
+{
+    if (!copy)
+        return;
+    atomic_store(&copy->is_stopping, true);
+    periodic_task_stop(&copy->task);
+    grpc_client_free(copy->client);
+    tls_client_release(copy->tls);
+    matcher_deinit(&copy->not_loopback);
+    copy_plan_deinit(&copy->plan);
+    intervals_deinit(&copy->status.missing);
+    intervals_deinit(&copy->status.remaining);
+    buf_deinit(&copy->saved);
+    arena_deinit(&copy->arena);
+    mutex_deinit(&copy->lock);
+    mem_free(copy);
+}
