@@ -178,8 +178,8 @@ def test_ui_notification_link_opens_the_group_for_acknowledgement(fixture, brows
     browser.find(".row.open > .actions button", "Ack")
 
 
-@in_browser
 @pytest.mark.gate
+@in_browser
 def test_ui_group_silence_is_previewed_edited_and_expired(fixture, browser):
     """Silences the fixture's alert ToNotify from its card, finds the silence on the other replica,
     extends it to a week, and expires it."""
