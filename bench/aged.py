@@ -529,17 +529,22 @@ def options():
     return opt
 
 
+def prepare(opt, scratch):
+    """Returns the working directory, the targets, and the directory with their blocks."""
+    directory = (opt.keep or pathlib.Path(scratch)).resolve()
+    directory.mkdir(parents=True, exist_ok=not opt.keep)
+    cluster = AgedCluster(opt, directory)
+    blocks = (opt.blocks or directory) / f"blocks-{cluster.epoch}-{opt.nodes}-{opt.port}"
+    if not blocks.exists():
+        cluster.write_blocks(blocks)
+    return directory, cluster, blocks
+
+
 def main():
     opt = options()
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with tempfile.TemporaryDirectory(prefix="aged-") as scratch:
-        directory = (opt.keep or pathlib.Path(scratch)).resolve()
-        directory.mkdir(parents=True, exist_ok=not opt.keep)
-        cluster = AgedCluster(opt, directory)
-        blocks = (opt.blocks or directory) / f"blocks-{cluster.epoch}-{opt.nodes}-{opt.port}"
-        if not blocks.exists():
-            cluster.write_blocks(blocks)
-
+        directory, cluster, blocks = prepare(opt, scratch)
         names = ["tocsin", "prometheus"] if opt.prometheus else ["tocsin"]
         servers = [Server(name, opt.port + i, opt, directory) for i, name in enumerate(names, 1)]
         benchmark = Benchmark(opt, cluster, servers)

@@ -817,7 +817,7 @@ class Server:
         self.name, self.port, self.rules_port, self.opt = name, port, port, opt
         self.directory, self.processes = directory / name, []
         self.combined = opt.combined and name == "tocsin"
-        self.extra_flags = []
+        self.extra_flags, self.external_labels = [], {}
         self.directory.mkdir()
 
     def commands(self):
@@ -841,6 +841,7 @@ class Server:
         )
         (self.directory / "rules.yml").write_text(json.dumps({"groups": groups}))
         config = {"global": timing, "rule_files": ["rules.yml"], "scrape_configs": scrape_configs}
+        config["global"]["external_labels"] = self.external_labels
         if self.combined:
             config.update(
                 route={"receiver": "none", "group_by": ["namespace"]}, receivers=[{"name": "none"}]

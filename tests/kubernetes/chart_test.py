@@ -5,8 +5,10 @@ The cluster needs a default storage class. Expected values come from docs/instal
 
 import collections
 import hashlib
+import json
 import re
 import time
+import urllib.parse
 
 import pytest
 
@@ -130,6 +132,51 @@ def test_rollout_rollback_and_pod_deletion_notify_each_alert_once(release):
     release.shell("touch /tmp/stop; until [ -e /tmp/stopped ]; do sleep 1; done")
     wait_for("a notification for each alert", lambda: accepted() <= set(notified()))
     wait_for_silence(release, silence_id)
+
+
+def test_upgrade_and_new_volumes_keep_pending_alerts_and_history(release):
+    """An upgrade restarts every pod. Then each volume is deleted when the previous pod is ready."""
+    rules = [
+        {"alert": "Slow", "expr": 'count(up{pod="shop"})', "for": "1h"},
+        {"record": "steady_total", "expr": "vector(time())"},
+    ]
+    values = {
+        "config": FAST_ROUTE,
+        "files": {"rules-test.yml": json.dumps({"groups": [{"name": "test", "rules": rules}]})},
+    }
+    release.deploy(values)
+
+    def results(expression):
+        path = "/api/v1/query?" + urllib.parse.urlencode({"query": expression})
+        return [release.request(host + ":9093", path)["data"]["result"] for host in release.hosts()]
+
+    def numbers(expression):
+        wait_for(expression, lambda: all(results(expression)))
+        return {float(result[0]["value"][1]) for result in results(expression)}
+
+    def pending_since():
+        state, now = 'ALERTS_FOR_STATE{alertname="Slow"}', max(numbers("vector(time())"))
+        return numbers(f"{state} and timestamp({state}) > {now}")
+
+    since = pending_since()
+    release.deploy({**values, "config": {**FAST_ROUTE, "global": {"resolve_timeout": "6m"}}})
+    assert pending_since() <= since
+
+    for name in ("tocsin-0", "tocsin-1", "tocsin-2"):
+        volume = release.get("pvc", f"data-{name}")["spec"]["volumeName"]
+        release.kubectl("delete", "pvc", f"data-{name}", "--wait=false")
+        release.kubectl("delete", "pod", name)
+        wait_for(
+            "a new volume",
+            lambda: release.get("pvc", f"data-{name}")["spec"].get("volumeName", volume) != volume,
+        )
+        release.kubectl("wait", "--for=condition=Ready", "pod", name, "--timeout=300s")
+
+    assert pending_since() <= since
+    run_s = int(min(numbers("vector(time())")) - max(since)) - 120
+    assert min(numbers(f'min(count_over_time(up{{pod="shop"}}[{run_s}s]))')) >= run_s // 30
+    assert min(numbers(f"min_over_time(rate(steady_total[2m])[{run_s}s:5s])")) > 0.98
+    assert not release.notified("TocsinSampleCopyFailing")
 
 
 def test_enabling_scraping_works_or_changes_nothing(release):
