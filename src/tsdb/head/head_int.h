@@ -192,7 +192,7 @@ struct head_gc {
     /* Maps the ref of a removed series to the time until which checkpoints must keep its series
      * record. gc.c defines how the time is encoded. */
     struct int_map64 kept_refs;
-    /* Maps each ref that replay found superseded to the later ref of its series. */
+    /* Maps each ref that replay found superseded to the ref that its series uses. */
     struct int_map64 successor_refs;
     /* Replay has loaded out-of-order samples that are not in blocks yet. The WBL and chunks_head
      * may hold them under a superseded ref, so no kept ref expires. */

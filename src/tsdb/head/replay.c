@@ -84,7 +84,7 @@ struct replay {
     struct buf marked_chunk;
     struct raw_samples marked_samples;
     bool lost_chunks;   /* A marker referred to a chunk that does not exist. */
-    uint64_t *old_refs; /* Refs that were skipped, or superseded by a later ref. */
+    uint64_t *old_refs; /* Refs that were skipped, or superseded by another ref. */
     size_t old_refs_count, old_refs_capacity;
     uint64_t highest_ref; /* The highest ref that was read; new series get higher ones (R2). */
     struct wal_bounds seen, seen_ooo;
@@ -337,17 +337,27 @@ static void attach_chunks(struct replay *replay, struct head_series *series, uin
     mem_free(found);
 }
 
-/* Switches a series to a later ref, which it got when it was removed and created again. Later
- * chunks and records use the new ref, so the order of refs remains the order of time. The data
- * under the old ref is kept if the chunks of the new ref follow it. Otherwise it is already in a
- * block and is dropped. */
-static void switch_ref(struct replay *replay, struct head_series *series, uint64_t ref,
+/* Handles a later ref, which a series got when it was removed and created again, and chooses the
+ * ref for its further chunks and records.
+ *
+ * Prometheus writes under the first ref after a restart. Its replay, however, loads only the chunks
+ * of the last ref, and skips the WAL samples up to their end. Those chunks must therefore have no
+ * gap, so a series does not leave its full chunks behind for a ref that has none.
+ *
+ * In all other cases, the series takes the later ref. Its data is kept if the chunks of that ref
+ * follow it. Otherwise it is dropped, because a block or the rest of the WAL has it. */
+static void choose_ref(struct replay *replay, struct head_series *series, uint64_t ref,
                        const struct found_chunks *found)
 {
     int64_t first = INT64_MAX;
     for (size_t i = 0; found && i < found->n; i++) {
         if (!found->v[i].out_of_order && found->v[i].mint < first)
             first = found->v[i].mint;
+    }
+
+    if (first == INT64_MAX && series->full_count > 0) {
+        keep_old_ref(replay, ref);
+        return;
     }
 
     if (first != INT64_MAX && series_reaches(series, first))
@@ -391,9 +401,9 @@ static void replay_series(struct replay *replay)
             replay_workers_flush_series(replay->workers, slot);
 
         /* After a rewrite from memory, the checkpoint has the newest ref and the segments repeat
-         * the older ones and then the newest. The last record therefore decides. */
+         * the older ones and then the newest. A known ref is therefore considered again. */
         if (!created && series->ref != item->ref)
-            switch_ref(replay, series, item->ref, found);
+            choose_ref(replay, series, item->ref, found);
         if (found)
             attach_chunks(replay, series, item->ref, found);
     }
