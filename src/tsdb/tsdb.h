@@ -67,8 +67,9 @@ struct tsdb_options {
     /* Optional (block/counter_cache.h). It must outlive the TSDB, which expires its entries. */
     struct counter_cache *counters;
 
-    /* The most memory for the series that are loaded at startup; 0 means no limit. If the WAL holds
-     * more, tsdb_open() writes them to blocks instead (head_load.c). */
+    /* The memory that is certainly available for loading series at startup; 0 means no limit. More
+     * is used only while `memory` allows it. If the series of the WAL do not fit, tsdb_open()
+     * writes them to blocks, in parts of this size (head_load.c). */
     uint64_t series_max_bytes;
 
     /* At startup, rename a damaged block to <ULID>.<n>.quarantined and continue without it. A WAL

@@ -214,7 +214,7 @@ static void init_query_memory(struct prometheus *prom)
     }
 }
 
-/* Returns the size of the largest head that WAL replay may load. Replay needs up to a quarter more
+/* Returns the size of a head that WAL replay can always load. Replay needs up to a quarter more
  * than the head, and must not reach the use at which the process is killed. */
 static uint64_t replay_bytes_max(const struct prometheus *prom)
 {

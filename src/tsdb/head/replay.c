@@ -138,7 +138,13 @@ static bool exceeds_budget(struct head *head, uint64_t bytes)
 {
     /* A running head can be slightly over its budget, because existing series can become larger. */
     const uint64_t budget = head->options.series_max_bytes;
-    if (budget && bytes > budget + budget / 16)
+    if (budget == 0 || bytes <= budget + budget / 16)
+        return head->replay_overflowed;
+
+    /* The budget that admitted the series decides on a larger head. A read-only head must leave the
+     * remaining memory for writing its blocks. */
+    if (head->options.read_only || !head->budget.memory ||
+        !series_budget_allows_replay(&head->budget, bytes))
         head->replay_overflowed = true;
     return head->replay_overflowed;
 }

@@ -12,6 +12,22 @@ void series_budget_deinit(struct series_budget *budget)
     int_map64_deinit(&budget->growth);
 }
 
+/* Returns the memory that a head needs during replay, when staged samples take another eighth. */
+static struct memory_usage estimate_usage(const struct series_budget *budget, uint64_t head_bytes)
+{
+    return (struct memory_usage){ .limit_bytes = memory_limit_bytes(budget->memory),
+                                  .used_bytes = head_bytes + head_bytes / 8 };
+}
+
+bool series_budget_allows_replay(const struct series_budget *budget, uint64_t head_bytes)
+{
+    /* This class has a higher threshold than any new series, which leaves room for the growth of
+     * the admitted ones. */
+    const enum memory_class class = MEMORY_SMALL;
+    return memory_room_bytes(class, estimate_usage(budget, head_bytes)) > 0 &&
+           memory_check(budget->memory, class, /*size_bytes=*/0, /*more_bytes=*/0) == MEMORY_GRANT;
+}
+
 enum memory_verdict series_budget_admit(struct series_budget *budget, struct series_origin origin,
                                         uint64_t head_bytes)
 {
@@ -25,9 +41,7 @@ enum memory_verdict series_budget_admit(struct series_budget *budget, struct ser
     if (origin.class == MEMORY_RECEIVED_SERIES && budget->received_growth_bytes < limit_bytes / 100)
         origin.class = MEMORY_SERIES;
 
-    /* Replay needs another eighth for staged samples. */
-    const struct memory_usage estimate = { .limit_bytes = limit_bytes,
-                                           .used_bytes = head_bytes + head_bytes / 8 };
+    const struct memory_usage estimate = estimate_usage(budget, head_bytes);
     enum memory_verdict verdict =
         memory_decide(origin.class, growth_bytes, /*more_bytes=*/0, estimate);
 

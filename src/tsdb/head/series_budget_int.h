@@ -43,6 +43,11 @@ void series_budget_deinit(struct series_budget *budget);
 enum memory_verdict series_budget_admit(struct series_budget *budget, struct series_origin origin,
                                         uint64_t head_bytes);
 
+/* Returns whether replay may continue with a head whose estimated size is head_bytes. That is true
+ * for every size that series_budget_admit() accepts, unless the measured use is near the limit.
+ * budget->memory must be set. */
+bool series_budget_allows_replay(const struct series_budget *budget, uint64_t head_bytes);
+
 /* Adds to the growth of a source. */
 void series_budget_charge(struct series_budget *budget, struct series_origin origin,
                           uint64_t bytes);

@@ -120,6 +120,21 @@ static void series_growth_of_a_target_decays_unless_it_is_rejected(void **state)
     end();
 }
 
+/* Many small rules reach the largest head. The metrics process is killed at a use of 900 kB. */
+static void admitted_series_are_replayed_unless_memory_is_short(void **state)
+{
+    (void)state;
+    begin(/*other_bytes=*/80000);
+    uint64_t source = 1;
+    while (offer_series(source, MEMORY_RULES, 1) == 1)
+        source++;
+    assert_true(series_budget_allows_replay(&f.budget, f.head_bytes));
+
+    f.memory.live_bytes = 870000;
+    assert_false(series_budget_allows_replay(&f.budget, f.head_bytes));
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -127,6 +142,7 @@ int main(void)
         cmocka_unit_test(sender_with_many_names_leaves_series_memory_for_targets),
         cmocka_unit_test(series_that_will_outgrow_the_limit_are_rejected),
         cmocka_unit_test(series_growth_of_a_target_decays_unless_it_is_rejected),
+        cmocka_unit_test(admitted_series_are_replayed_unless_memory_is_short),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
