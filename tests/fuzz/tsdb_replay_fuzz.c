@@ -48,7 +48,7 @@ static void put_records(struct memfs *disk, struct str dir, struct str in, uint8
     }
 
     if (open)
-        wal_close(&w);
+        wal_close(&w, &err);
     buf_deinit(&packed);
 }
 

@@ -94,18 +94,19 @@ static void add_segment(struct head *head, size_t segment)
 
 /* ---- lifecycle ---- */
 
-void head_close_files(struct head *head)
+bool head_close_files(struct head *head, struct err *err)
 {
-    if (head->has_wal)
-        wal_close(&head->wal);
+    struct err ignored;
+    const bool ok = !head->has_wal || wal_close(&head->wal, err);
     if (head->has_wbl)
-        wal_close(&head->wbl);
+        wal_close(&head->wbl, &ignored);
     if (head->mapper.fs) /* It is NULL unless the mapper is open. */
         mapper_close(&head->mapper);
 
     head->has_wal = false;
     head->has_wbl = false;
     head->mapper.fs = NULL;
+    return ok;
 }
 
 void head_deinit(struct head *head)
@@ -127,7 +128,8 @@ void head_deinit(struct head *head)
         mem_free(garbage);
     }
 
-    head_close_files(head);
+    struct err ignored;
+    head_close_files(head, &ignored);
     wal_times_deinit(&head->checkpoint_times);
 
     head_appenders_free(head);

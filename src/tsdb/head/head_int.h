@@ -359,8 +359,10 @@ static inline int64_t range_end(int64_t t, int64_t width)
 /* Initializes an empty head. The options are copied, and no file is opened. */
 void head_init(struct head *head, const struct tsdb_options *options, struct str dir);
 
-/* Closes the WAL, the WBL and chunks_head if they are open. No appender or querier may be open. */
-void head_close_files(struct head *head);
+/* Closes the WAL, the WBL and chunks_head if they are open. No appender or querier may be open.
+ * Returns false if the WAL could not be written or synced. Errors of the other files are ignored,
+ * because every start verifies those, even with a snapshot. */
+bool head_close_files(struct head *head, struct err *err);
 
 /* Closes the files and frees all memory. No appender or querier may be open. */
 void head_deinit(struct head *head);

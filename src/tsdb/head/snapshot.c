@@ -291,8 +291,7 @@ static bool close_files(struct head *head, struct err *err)
         !mapper_flush(&head->mapper, err))
         return false;
 
-    head_close_files(head);
-    return head->wal.sync_error.code == ERR_NONE || err_copy(err, &head->wal.sync_error);
+    return head_close_files(head, err);
 }
 
 bool head_snapshot_write(struct head *head, struct err *err)

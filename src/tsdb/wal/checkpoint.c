@@ -394,14 +394,12 @@ bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err)
     bool ok =
         fs_remove_tree(fs, tmp_path, err) && wal_open(&writer.out, fs, tmp_path, &options, err);
     if (ok) {
-        ok = write_contents(&writer, plan, err) && wal_maintain(&writer.out, err);
+        ok = write_contents(&writer, plan, err);
         wal_times_now(&writer.out, &times);
-        wal_close(&writer.out);
-
-        /* wal_close() reports no errors, so count the successful syncs. The segments are numbered
-         * from 0, and each needs one. */
-        if (ok && atomic_load(&writer.out.stats.syncs) <= writer.out.segment)
-            ok = err_set(err, ERR_IO, "sync %.*s failed", STR_ARG(tmp_path));
+        if (ok)
+            ok = wal_close(&writer.out, err);
+        else
+            wal_close(&writer.out, &ignored);
     }
 
     ok = ok && fs->sync_dir(fs, tmp_path, err) && fs->rename(fs, tmp_path, final, err) &&

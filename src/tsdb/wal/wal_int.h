@@ -165,9 +165,10 @@ struct wal_options {
 MUST_CHECK bool wal_open(struct wal *wal, struct fs *fs, struct str dir,
                          const struct wal_options *options, struct err *err);
 
-/* Pads the last page, syncs the files and releases wal. Write errors are ignored. A failed sync
- * remains in wal->sync_error. */
-void wal_close(struct wal *wal);
+/* Pads the last page, syncs the files and releases wal. Returns false if the buffered data cannot
+ * be written, or after a failed sync that wal_maintain() has not reported. wal is released in that
+ * case too. No other thread may be using it. */
+bool wal_close(struct wal *wal, struct err *err);
 
 struct wal_item {
     struct str bytes;

@@ -108,8 +108,9 @@ bool wal_open(struct wal *wal, struct fs *fs, struct str dir, const struct wal_o
 
     bool ok = fs->mkdir(fs, dir, err) && first_segment(wal, dir, &number, err) &&
               segment_open(wal, number, err) && fs->sync_dir(fs, dir, err);
+    struct err ignored;
     if (!ok)
-        wal_close(wal);
+        wal_close(wal, &ignored);
     return ok;
 }
 
@@ -190,11 +191,12 @@ static bool rotate_segment(struct wal *wal, struct err *err)
     return true;
 }
 
-void wal_close(struct wal *wal)
+bool wal_close(struct wal *wal, struct err *err)
 {
+    bool ok = true;
     if (wal->file) {
         pad_page(wal);
-        flush(wal);
+        ok = flush(wal) || err_copy(err, &wal->last_error);
         sync_finished(wal, wal->file, &wal->sync_error);
     }
 
@@ -202,6 +204,8 @@ void wal_close(struct wal *wal)
         sync_finished(wal, wal->unsynced[i], &wal->sync_error);
     wal->unsynced_count = 0;
     wal->file = NULL;
+    if (ok && wal->sync_error.code != ERR_NONE)
+        ok = err_copy(err, &wal->sync_error);
 
     mem_free(wal->finished);
     wal->finished = NULL;
@@ -209,6 +213,7 @@ void wal_close(struct wal *wal)
     wal_times_deinit(&wal->times);
     path_deinit(&wal->dir);
     mutex_deinit(&wal->lock);
+    return ok;
 }
 
 struct wal_item wal_pack(struct str record, enum wal_compression how, struct buf *out)

@@ -268,7 +268,7 @@ static void make_segment(void)
         assert_true(wal_log(&wal, &item, 1, &err));
         buf_deinit(&record);
     }
-    wal_close(&wal);
+    wal_close(&wal, &err);
 }
 
 struct chunk_target {

@@ -418,7 +418,7 @@ static void out_of_order_samples_survive_loss_of_head_chunk_files(void **state)
 
     /* This is the reference of the first chunk in a new file. */
     log_marker(&w, UINT64_C(1) << 32 | 8);
-    wal_close(&w);
+    wal_close(&w, &err);
     for (int i = 0; i < 3; i++) {
         db = open_small_chunks(m);
         assert_int_equal(count_samples(db), 6 + i);

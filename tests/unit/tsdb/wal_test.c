@@ -85,7 +85,7 @@ static void write_numbered(struct memfs *m, uint32_t n, enum wal_compression how
     assert_true(wal_open(&w, memfs_fs(m), DIR, &o, &err));
     for (uint32_t i = 0; i < n; i++)
         put(&w, numbered(&b, i), how);
-    wal_close(&w);
+    wal_close(&w, &err);
     buf_deinit(&b);
 }
 
@@ -181,7 +181,7 @@ static void small_wal_backlog_is_flushed_with_next_successful_batch(void **state
     memfs_set_faults(m, NULL);
     put(&w, STR("second"), WAL_PLAIN);
     assert_false(atomic_load(&w.is_stalled));
-    wal_close(&w);
+    wal_close(&w, &err);
     memfs_free(m);
 }
 
@@ -219,7 +219,7 @@ static void full_disk_keeps_wal_batches_in_memory_up_to_the_bound(void **state)
     assert_false(atomic_load(&w.is_stalled));
     for (uint32_t k = 0; k < 30; k++, n++)
         put(&w, numbered(&b, n), WAL_PLAIN);
-    wal_close(&w);
+    wal_close(&w, &err);
     assert_int_equal(count_records(fs, &corrupted, &segment, &end), n);
     assert_false(corrupted);
     buf_deinit(&b);
@@ -242,7 +242,7 @@ static void partial_wal_write_is_retried(void **state)
                                 .fail_write_at = at, .fail_write_keep = 700, .fail_writes = 2 });
         for (uint32_t i = 0; i < 150; i++)
             put(&w, numbered(&b, i), WAL_PLAIN);
-        wal_close(&w);
+        wal_close(&w, &err);
         assert_int_equal(count_records(memfs_fs(m), &corrupted, &segment, &end), 150);
         assert_false(corrupted);
         buf_deinit(&b);
@@ -277,7 +277,7 @@ static void wal_check_reads_new_bytes_and_periodically_whole_segment(void **stat
             in_the_new || last);
         for (int i = 0; i < 2; i++)
             assert_true(wal_find_corruption(&w, WAL_CHECK_PERIODIC, &segment));
-        wal_close(&w);
+        wal_close(&w, &err);
         buf_deinit(&b);
         memfs_free(m);
     }
@@ -309,12 +309,12 @@ static void wal_segments_of_previous_run_are_durable_after_maintenance(void **st
     for (uint32_t i = 0; i < 20; i++)
         put(&w, numbered(&b, i), WAL_PLAIN);
     memfs_set_faults(m, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
-    wal_close(&w);
+    wal_close(&w, &err);
     memfs_set_faults(m, NULL);
     assert_true(wal_open(&w, memfs_fs(m), DIR, NULL, &err));
     assert_true(wal_maintain(&w, &err));
     memfs_crash(m, NULL);
-    wal_close(&w);
+    wal_close(&w, &err);
     assert_int_equal(count_records(memfs_fs(m), &corrupted, &segment, &end), 20);
     buf_deinit(&b);
     memfs_free(m);
@@ -329,7 +329,7 @@ static void first_wal_segment_comes_after_the_checkpoint(void **state)
     struct err err = { 0 };
     assert_true(fs_mkdir_all(fs, STR("wal/checkpoint.00000003"), &err));
     assert_true(wal_open(&w, fs, DIR, NULL, &err));
-    wal_close(&w);
+    wal_close(&w, &err);
     assert_int_equal(only_segment(fs), 4);
     memfs_free(m);
 }
@@ -344,7 +344,7 @@ static void wal_segments_covered_by_checkpoint_are_removed(void **state)
     write_numbered(m, 3, WAL_PLAIN, /*segment_bytes=*/0); /* segment 0 */
     assert_true(fs_mkdir_all(fs, STR("wal/checkpoint.00000007"), &err));
     assert_true(wal_open(&w, fs, DIR, NULL, &err));
-    wal_close(&w);
+    wal_close(&w, &err);
     assert_int_equal(only_segment(fs), 8);
     memfs_free(m);
 }
@@ -475,7 +475,7 @@ static void wal_checkpoint_keeps_live_series_and_newer_samples(void **state)
         put(&w, buf_view(&b), WAL_PLAIN);
         assert_true(wal_cut(&w, &err));
     }
-    wal_close(&w);
+    wal_close(&w, &err);
     struct wal_times unknown = { 0 }, new_times = { 0 };
     struct checkpoint_plan plan = { .fs = fs,
                                     .dir = DIR,
@@ -557,7 +557,7 @@ static void write_drifting_wal(struct memfs *m, struct wal_times *times)
         assert_true(wal_log(&w, &item, 1, &err));
     }
     wal_times_now(&w, times);
-    wal_close(&w);
+    wal_close(&w, &err);
     buf_deinit(&b);
     buf_deinit(&packed);
 }

@@ -39,7 +39,7 @@ static int teardown(void **state)
 {
     (void)state;
     if (w.file)
-        wal_close(&w);
+        wal_close(&w, &err);
     memfs_free(disk);
     buf_deinit(&bytes);
     return 0;
@@ -48,7 +48,7 @@ static int teardown(void **state)
 static void open_empty_wal(struct wal_options o)
 {
     if (w.file)
-        wal_close(&w);
+        wal_close(&w, &err);
     assert_true(fs_remove_tree(fs, STR("w"), &err) && wal_open(&w, fs, STR("w"), &o, &err));
 }
 
@@ -172,6 +172,25 @@ static void failed_wal_rotation_extends_current_segment(void **state)
     assert_string_equal(err.text, "open w/00000001: is a directory");
 }
 
+static void wal_close_reports_failed_write_or_sync(void **state)
+{
+    (void)state;
+    open_empty_wal((struct wal_options){ .write_bytes = MIB });
+    assert_true(log_record_of_size(10));
+    assert_true(wal_close(&w, &err));
+
+    open_empty_wal((struct wal_options){ 0 });
+    memfs_set_faults(disk, &(struct memfs_faults){ .fail_sync_at = 1 });
+    assert_false(wal_close(&w, &err));
+    assert_int_equal(err.code, ERR_IO);
+
+    /* The record stays in the buffer until the WAL is closed. */
+    open_empty_wal((struct wal_options){ .write_bytes = MIB });
+    assert_true(log_record_of_size(10));
+    memfs_set_faults(disk, &(struct memfs_faults){ .fail_write_at = 1 });
+    assert_false(wal_close(&w, &err));
+}
+
 static void at_most_eight_finished_wal_segments_await_sync(void **state)
 {
     (void)state;
@@ -189,7 +208,7 @@ static void at_most_eight_finished_wal_segments_await_sync(void **state)
     assert_false(wal_maintain(&w, &err));
     assert_true(wal_maintain(&w, &err) && wal_cut(&w, &err));
     assert_true(memfs_syncs(disk) == 10 && w.stats.syncs == 9);
-    wal_close(&w);
+    wal_close(&w, &err);
     assert_int_equal(memfs_syncs(disk), 12);
 
     /* Segments from an earlier process are synced once, if they still exist. */
@@ -583,6 +602,7 @@ int main(void)
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(failed_wal_rotation_extends_current_segment, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(wal_close_reports_failed_write_or_sync, setup, teardown),
         cmocka_unit_test_setup_teardown(at_most_eight_finished_wal_segments_await_sync, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(wal_record_is_compressed_from_32_bytes_if_smaller, setup,
