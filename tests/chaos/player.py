@@ -669,6 +669,9 @@ class Player:
         """Rolls out one change after the other, until shortly before the end of the run."""
         self.sleep_until(0)
         for change in self.schedule.draw_changes():
+            replaced = [op.end for op in self.changes if "replace" in op.kind]
+            if replaced and self.now() < replaced[-1] + self.schedule.edit_delay():
+                change = change.removesuffix("+edit")
             if "edit" in change:
                 self.unused.append(f"unused{len(self.unused)}")
                 self.write_rules()

@@ -45,6 +45,7 @@ class RoutineSchedule(Schedule):
         self.count, self.alertmanagers, self.has_one_url = 3, [], False
         self.extensions = "extensions" not in without
         self.has_ranges = self.layout == "combined" and "ranges" not in without
+        self.renewal_s = self.timers.resend + 2 * self.timers.evaluation
         self.operations = []  # A run adds the changes, whose times depend on the replicas.
 
         # Alerting-only replicas with different configurations share no alerts, so they cannot hand
@@ -61,6 +62,12 @@ class RoutineSchedule(Schedule):
         rng = random.Random(f"routine {self.arguments[0]}")
         while True:
             yield from rng.sample(self.changes, len(self.changes))
+
+    def edit_delay(self):
+        """Returns for how long an edit counts as made together with the last empty disk. Until the
+        senders have repeated their alerts, alerting-only replicas have only each other's copies.
+        """
+        return self.renewal_s if self.layout == "split" else 0
 
     def outages(self, subject):
         return self.stalls
