@@ -16,7 +16,8 @@ MIN_READY_S = 10  # As in the chart, a rollout continues when a replica has been
 
 FAILURES = ("lost", "late", "open", "unrepeated", "unescalated")
 FAILURES += ("false page", "false resolution", "false step", "other alert", "wrong graph")
-FIGURES = ("incidents", "paged", "judged", *FAILURES, "omitted resolution", "duplicates")
+FIGURES = ("incidents", "paged", "judged", *FAILURES, "omitted resolution", "uninhibited")
+FIGURES += ("duplicates",)
 
 # A combined cluster also scrapes counters that rise steadily, and a series that ends early in the
 # run. Neither alert fires unless a replica lacks samples.
@@ -89,9 +90,23 @@ class RoutineCase(Case):
         slack = max(alert.slack for alert in self.schedule.alerts)
         return any(start + slack < moment < end - 1 for start, end in periods)
 
+    def awaits_inhibitor(self, moment):
+        """Returns whether the alert began after a restart, and its inhibitor may not have been
+        reported again by a moment. A restarted Alertmanager pages in that case too. It does not
+        apply if both alerts come from the replicas' own rules.
+        """
+        since = moment - self.schedule.renewal_s
+        link = self.subject.labels.get("link")
+        sources = {a.source for a in self.schedule.alerts if a.labels.get("link") == link}
+        is_posted = sources != {"rule"} or self.schedule.layout == "split"
+        noticed_by = min(self.start + self.subject.wait + self.subject.slack, moment)
+        restarts = [op.start for op in self.schedule.operations if "reload" not in op.kind]
+        return is_posted and any(since < restart < noticed_by for restart in restarts)
+
     def check_false_page(self, own, other):
         """A page is false while the alert is pending, has ended or is muted."""
-        quiet = [*self.mutes, (self.end, self.next_start)]
+        quiet = [*self.subject.silences, (self.end, self.next_start)]
+        verdict = None
         for moment in self.changes_to(own, "firing"):
             is_pending = (
                 self.start + self.subject.slack < moment < self.start + self.subject.wait - 1
@@ -101,7 +116,11 @@ class RoutineCase(Case):
             )
             if (is_pending or self.is_certain(quiet, moment)) and not alike:
                 return "false page"
-        return None
+            if self.is_certain(self.subject.inhibitions, moment) and not alike:
+                if not self.awaits_inhibitor(moment):
+                    return "false page"
+                verdict = "uninhibited"
+        return verdict
 
     def check_false_resolution(self, own, other):
         """With mute_action, the pager also gets a resolution for an alert that has become muted."""
