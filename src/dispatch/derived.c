@@ -243,7 +243,7 @@ static void start_failing(struct dispatch *dispatcher, struct group *fallback, w
 void dispatch_derived_progress(void *arg, void *owner, enum notify_progress progress)
 {
     struct dispatch *dispatcher = arg;
-    const struct group *group = owner;
+    struct group *group = owner;
     struct group *fallback = fallback_of(dispatcher, group);
     const wall_ms now = wire_time_to_ms(dispatcher->wall);
 
@@ -258,11 +258,15 @@ void dispatch_derived_progress(void *arg, void *owner, enum notify_progress prog
         /* After a wait, a delivery may send an alert that did not fire when its flush began. */
         if (has_steps(group))
             start_timers(dispatcher, group);
-
+        if (!group->needed_at)
+            group->needed_at = now;
+        break;
+    case NOTIFY_PROGRESS_TURN:
         /* The primary counts as failing from the time it has something to send until a flush
-         * succeeds. */
+         * succeeds. A wait for a peer that a reload or restart cuts short does not count, because
+         * the peer may have succeeded. */
         if (fallback)
-            start_failing(dispatcher, fallback, now);
+            start_failing(dispatcher, fallback, group->needed_at);
         break;
     case NOTIFY_PROGRESS_FAILED:
         if (fallback)

@@ -61,7 +61,8 @@ struct group {
     bool is_out_of_turn;
     mono_ms regular_tick;
     wall_ms checked_at, checked_before; /* The starts of the last two flushes, or 0. */
-    mono_ms tick;                       /* Scheduled time of the timer that has fired. */
+    wall_ms needed_at; /* Since when the last flush has had something to send, or 0. */
+    mono_ms tick;      /* Scheduled time of the timer that has fired. */
     struct group *next_due;
     struct str *muted_by; /* Names of time intervals, in one allocation; NULL if not muted. */
     size_t muted_by_count;

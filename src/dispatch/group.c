@@ -709,6 +709,7 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
     dispatch_group_set_state(group, GROUP_FLUSHING);
     group->flushed = true;
     group->fired_since_flush = false;
+    group->needed_at = 0;
     group->checked_before = group->checked_at;
     group->checked_at = wire_time_to_ms(dispatcher->wall);
     if (group->has_new_incidents)

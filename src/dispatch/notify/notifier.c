@@ -707,8 +707,11 @@ void notify_flush_attach(struct notify_flush *flush, void *owner)
     /* The new owner may have escalation steps or a fallback that the previous one lacked. */
     notify_report_progress(flush, NOTIFY_PROGRESS_FILTERED);
     for (size_t i = 0; i < flush->deliveries_count; i++)
-        if (!delivery_is_finished(&flush->deliveries[i]) && flush->deliveries[i].attempt.number > 0)
+        if (!delivery_is_finished(&flush->deliveries[i]) &&
+            flush->deliveries[i].attempt.number > 0) {
             notify_report_progress(flush, NOTIFY_PROGRESS_NEEDED);
+            notify_report_progress(flush, NOTIFY_PROGRESS_TURN);
+        }
 }
 
 void notifier_cancel_all(struct notifier *notifier, struct notify_out *out)

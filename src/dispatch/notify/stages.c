@@ -943,6 +943,7 @@ static enum stage_result stage_dedup(struct stage_call *call, struct delivery *d
     if (reason == NOTIFY_REASON_NONE)
         return STAGE_END;
 
+    notify_report_progress(delivery->flush, NOTIFY_PROGRESS_TURN);
     count_once(call, delivery);
     bool stale =
         delivery->notification && (reason != delivery->notify_reason ||

@@ -984,6 +984,25 @@ static void recovery_of_the_primary_survives_a_restart(void **state)
     assert_int_equal(attempts_to("secondary"), 0);
 }
 
+/* Each flush waits 30s for two peers, and each reload starts that wait again. */
+static void interrupted_waits_for_peers_do_not_start_the_fallback(void **state)
+{
+    (void)state;
+    SET_CLUSTER(.peers = 2, .position = 2, .settled = true);
+    CONFIGURE(.group_wait = "30s", .group_interval = "1h",
+              .primary.fallback = "{receiver: secondary, after: 1m}");
+    FIRE("name=a");
+    static const char *const reloads[] = { "55s", "1m20s", "1m45s" };
+    for (size_t i = 0; i < ARRAY_LEN(reloads); i++) {
+        run_until(reloads[i]);
+        reload_same_config();
+    }
+    run_until("10m");
+
+    assert_int_equal(attempts_to("primary"), 1);
+    assert_int_equal(attempts_to("secondary"), 0);
+}
+
 /* ---- Changes of the extensions file ---- */
 
 /* Replaces the escalation steps and the fallback. Unlike a full reload, this lets the flushes in
@@ -1144,6 +1163,7 @@ int main(void)
         TEST(receiver_of_a_step_uses_its_fallback),
         TEST(notification_of_a_fallback_describes_the_failure),
         TEST(recovery_of_the_primary_survives_a_restart),
+        TEST(interrupted_waits_for_peers_do_not_start_the_fallback),
         TEST(extension_change_does_not_restart_the_peer_wait),
         TEST(extension_change_keeps_the_retry_of_a_short_alert),
         TEST(continued_flush_may_have_a_repeated_resolution),
