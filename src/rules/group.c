@@ -381,7 +381,7 @@ static void evaluate_rule(struct rule_eval *eval)
     buf_deinit(&eval->scratch);
 }
 
-static int64_t query_offset_ms(const struct rule_group *group, const struct rule_env *env)
+int64_t rule_query_offset_ms(const struct rule_group *group, const struct rule_env *env)
 {
     return group->spec.query_offset_ms == RULE_OFFSET_DEFAULT ? env->query_offset_ms
                                                               : group->spec.query_offset_ms;
@@ -406,7 +406,7 @@ void rule_evaluation_begin(struct rule_evaluation *evaluation, struct rule_group
         .group = group,
         .tick = *tick,
         .watch = stopwatch_start(),
-        .query_ms = floor_ms(tick->at - query_offset_ms(group, env) * RULE_NS_PER_MS),
+        .query_ms = floor_ms(tick->at - rule_query_offset_ms(group, env) * RULE_NS_PER_MS),
         .is_concurrent = env->concurrent && group->spec.rules_count > 1
     };
 
@@ -500,7 +500,7 @@ void rule_group_check_retention(struct rule_group *group, const struct rule_env 
 {
     const int64_t retained_from = retention_ms > 0 ? floor_ms(now) - retention_ms : INT64_MIN;
     struct promql_run run = env->query;
-    run.start_ms = run.end_ms = floor_ms(now) - query_offset_ms(group, env);
+    run.start_ms = run.end_ms = floor_ms(now) - rule_query_offset_ms(group, env);
 
     for (size_t i = 0; i < group->spec.rules_count; i++) {
         struct rule *rule = &group->rules[i];
@@ -598,7 +598,8 @@ void rule_group_retire(struct rule_group *group, const struct rule_env *env, rul
                                  group->rules[i].written.last.n);
 
     const struct rule_eval eval = { .group = group, .env = env };
-    if (!rule_write_stale(env, &group->stale, floor_ms(since) - query_offset_ms(group, env), &err))
+    if (!rule_write_stale(env, &group->stale, floor_ms(since) - rule_query_offset_ms(group, env),
+                          &err))
         rule_report(&eval, "Stale sample appending for previous configuration failed", &err, NULL);
 }
 

@@ -17,6 +17,7 @@
  * disk, it requests the state of the other replicas from its queriers. */
 #include "rules/rules_int.h"
 
+#include "base/minmax.h"
 #include "base/stopwatch.h"
 #include "model/duration.h"
 #include "resource/query_account.h"
@@ -71,12 +72,23 @@ static struct matchers matchers_of(struct rule_eval *eval)
     return matchers;
 }
 
-/* Reads the last state of each alert within the outage tolerance from a storage. */
+/* Returns the time of the oldest state that is restored. If the storage has no gap, an alert whose
+ * samples stop before the start has ended, and only its staleness marker is missing. */
+static wall_ms oldest_state_time(const struct rule_eval *eval)
+{
+    const struct rule_env *env = eval->env;
+    const wall_ms tolerated = eval->tick->now / RULE_NS_PER_MS - env->outage_tolerance_ms;
+    const wall_ms active_at_start = env->started_at - rule_query_offset_ms(eval->group, env) -
+                                    3 * eval->group->spec.interval_ms;
+    return env->restores_at_once ? max_i64(tolerated, active_at_start) : tolerated;
+}
+
+/* Reads the last state of each alert from a storage. */
 static bool read_states_from(struct rule_eval *eval, struct storage *storage,
                              struct stored_states *out, struct err *err)
 {
     const struct rule_env *env = eval->env;
-    int64_t now_ms = eval->tick->now / RULE_NS_PER_MS, since_ms = now_ms - env->outage_tolerance_ms;
+    int64_t now_ms = eval->tick->now / RULE_NS_PER_MS, since_ms = oldest_state_time(eval);
     const struct matchers matchers = matchers_of(eval);
     struct querier *querier;
     struct series_set *set;

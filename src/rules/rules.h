@@ -131,8 +131,10 @@ struct rule_env {
     int64_t outage_tolerance_ms; /* Older alert states are not restored. */
     int64_t grace_ms;            /* The minimum time until a restored pending alert fires. */
     int64_t short_restart_ms;    /* A pending alert with a younger state is not delayed at all. */
-    bool
-        restores_at_once; /* The storage has no gap, so the first evaluation restores the alerts. */
+
+    /* If the storage has no gap up to started_at, the first evaluation restores the alerts. */
+    bool restores_at_once;
+    wall_ms started_at;
 
     /* For how long an alert is held while the scrape of its target fails. It is at most
      * ALERT_GRACE_MS_MAX, and 0 holds no alert. */

@@ -203,6 +203,9 @@ MUST_CHECK bool rule_writer_end(struct rule_writer *writer, struct err *err);
 MUST_CHECK bool rule_write_stale(const struct rule_env *env, const struct written_list *series,
                                  int64_t t_ms, struct err *err);
 
+/* Returns how far the queries and the samples of a group lie before its evaluations. */
+int64_t rule_query_offset_ms(const struct rule_group *group, const struct rule_env *env);
+
 /* ---- Alerts (alerting.c, missing_data.c, templates.c, restore.c) ---- */
 
 /* Updates the alerts of a rule from its query result, sends those that are due, and writes ALERTS

@@ -23,6 +23,7 @@
 
 struct rules_thread {
     struct rules_thread_options options;
+    wall_ms started_at;
     struct arena arena;
     struct str path_prefix;
     struct loop *loop;
@@ -318,6 +319,7 @@ static struct rule_env env_of(const struct rules_thread *rules)
         .outage_tolerance_ms = rules->options.outage_tolerance_ms,
         .grace_ms = rules->options.grace_ms,
         .restores_at_once = recent_samples(rules) == RECENT_SAMPLES_COPIED,
+        .started_at = rules->started_at,
         .short_restart_ms = rules->options.short_restart_ms,
         .missing_data_grace_ms = rules->options.missing_data_grace_ms,
         .query = { .lookback_ms = rules->options.lookback_ms,
@@ -551,6 +553,7 @@ struct rules_thread *rules_thread_start(const struct rules_thread_options *optio
     struct http_url url;
     struct err ignored;
     rules->options = *options;
+    rules->started_at = clock_wall_ms();
     arena_init(&rules->arena, ARENA_NO_LIMIT);
     mutex_init(&rules->lock);
     rules->path_prefix =
