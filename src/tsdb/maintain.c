@@ -282,8 +282,8 @@ static bool rewrite_blocks(struct tsdb *db, wall_ms now, struct block **blocks, 
     compact_meta(blocks, n, &ulid, meta);
 
     /* As in Prometheus, a cleaned block has level 1 and is its own source. The shipper would not
-     * upload it otherwise. */
-    if (kind == REWRITE_CLEAN) {
+     * upload it otherwise. A copied block stays one, because it may overlap the bucket. */
+    if (kind == REWRITE_CLEAN && !block_meta_is_copied(meta)) {
         meta->level = 1;
         meta->sources_count = 0;
         block_meta_add_source(meta, &ulid);

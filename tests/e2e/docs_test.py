@@ -369,6 +369,8 @@ def test_documented_metrics_are_exposed():
         cluster=f"127.0.0.1:{free_port()}",
         extra=[
             "--cluster.settle-timeout=0s",
+            "--query.replica-label=server",
+            f"--grpc-address=127.0.0.1:{free_port()}",
             f"--storage.tsdb.path={scratch()}/d",
             f"--objstore.config={{type: FILESYSTEM, config: {{directory: {scratch()}}}}}",
         ],

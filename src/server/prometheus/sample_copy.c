@@ -129,7 +129,7 @@ static bool limit_memory(const struct sample_copy *copy, size_t message_bytes,
         *unevicted_bytes = 0;
         tsdb_evict_block_pages(copy->options.db);
     }
-    return memory_check(copy->options.process->memory, MEMORY_QUERIES, message_bytes,
+    return memory_check(copy->options.process->memory, MEMORY_SMALL, message_bytes,
                         message_bytes) == MEMORY_GRANT ||
            err_set(err, ERR_LIMIT, "memory is short");
 }

@@ -108,7 +108,10 @@ static void encode_hints(struct buf *out, const struct block_meta *meta)
     size_t n = 0;
     if (meta->from_out_of_order)
         names[n++] = "from-out-of-order";
-    if (meta->from_selected_series)
+
+    /* With this hint, Prometheus does not merge a copied block with in-order ones. The result could
+     * end after the start of the head, whose samples it would then drop. */
+    if (meta->from_selected_series || block_meta_is_copied(meta))
         names[n++] = "from-selected-series";
     if (meta->from_stale_series)
         names[n++] = "from-stale-series";
@@ -261,6 +264,8 @@ static void read_compaction(struct json_reader *r, struct block_meta *meta)
             jr_skip(r);
         }
     }
+    if (block_meta_is_copied(meta))
+        meta->from_selected_series = false; /* See encode_hints(). */
 }
 
 static void append_extra(struct buf *extra, struct str name, struct str json)

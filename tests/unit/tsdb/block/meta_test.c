@@ -171,6 +171,21 @@ static void unusual_meta_json_fields_are_skipped_or_normalized(void **state)
     assert_rejected(block_meta_decode(STR("{\"version\": 1}"), &m, &w.err), ERR_INVALID, "no ulid");
 }
 
+static void only_prometheus_keeps_copied_blocks_apart(void **state)
+{
+    (void)state;
+    struct block_meta meta = block_meta_copied((struct ulid){ "01ARZ3NDEKTSV4RRFFQ69G5FAA" }, 1, 2);
+    struct buf json = { 0 };
+    block_meta_encode(&meta, &json);
+    assert_true(str_contains(buf_view(&json), STR("from-selected-series")));
+
+    assert_true(block_meta_decode(buf_view(&json), &meta, &w.err));
+    assert_true(block_meta_is_copied(&meta));
+    assert_false(meta.from_selected_series);
+    block_meta_deinit(&meta);
+    buf_deinit(&json);
+}
+
 static void unknown_meta_json_field_can_be_read_replaced_or_added(void **state)
 {
     (void)state;
@@ -213,6 +228,7 @@ int main(void)
         FIXTURE_TEST(block_meta_sources_are_sorted_and_unique),
         FIXTURE_TEST(every_meta_json_field_is_written_as_prometheus_writes_it),
         FIXTURE_TEST(unusual_meta_json_fields_are_skipped_or_normalized),
+        FIXTURE_TEST(only_prometheus_keeps_copied_blocks_apart),
         FIXTURE_TEST(unknown_meta_json_field_can_be_read_replaced_or_added),
         FIXTURE_TEST(new_block_is_own_source_and_sorts_by_time_then_ulid),
     };
