@@ -244,6 +244,7 @@ struct silence_write {
     size_t node;
     int64_t sent_ms, ends_ms;
     int64_t confirmed_ms; /* NEVER unless the request has succeeded. */
+    bool has_warning;     /* The response said that the change is not on the disk. */
 
     /* The times at which each replica was asked, and listed neither this write nor a later one. */
     struct periods missing[NODES_MAX];

@@ -71,8 +71,7 @@ static void check_confirmed_writes(struct judge *judge, const struct silence_his
 {
     FOR_EACH (write, silence->writes) {
         FOR_EACH_REPLICA (judge, node) {
-            const struct period known =
-                model_has_write(judge, WRITE_SILENCE, write->node, write->confirmed_ms, node);
+            const struct period known = model_has_silence(judge, write, node);
             const int64_t missing_ms = periods_next(write->missing[node], known.start).start;
             if (missing_ms < known.end)
                 judge_fail(judge, CHECK_SILENCE_LOST, node, first_alert(silence->alerts),

@@ -36,7 +36,7 @@ enum {
 };
 
 /* The kinds of replicated writes. */
-enum write_kind { WRITE_REPORT, WRITE_SILENCE, WRITE_LOG_ENTRY };
+enum write_kind { WRITE_REPORT, WRITE_SILENCE, WRITE_UNSAVED_SILENCE, WRITE_LOG_ENTRY };
 
 /* One alert on one replica. */
 struct alert_model {
@@ -162,6 +162,11 @@ int model_count_faults(const struct judge *judge, int64_t at_ms);
 /* Returns the period in which `node` must have a write that `origin` accepted at at_ms. */
 struct period model_has_write(const struct judge *judge, enum write_kind kind, size_t origin,
                               int64_t at_ms, size_t node);
+
+/* Like model_has_write(), for a change to a silence. As in Alertmanager, it counts from the
+ * request. It is durable at once only if it was confirmed without a warning. */
+struct period model_has_silence(const struct judge *judge, const struct silence_write *write,
+                                size_t node);
 
 /* Returns the period in which the replica must have the log entry of a message, or a later one. */
 struct period model_has_logged(const struct judge *judge, const struct message *message,

@@ -525,8 +525,7 @@ struct bounds model_silence(const struct judge *judge, const struct silence_hist
 
     /* A write may replace the earlier ones once it is sent, and must once the replica has it. */
     FOR_EACH (write, silence->writes) {
-        const struct period known =
-            model_has_write(judge, WRITE_SILENCE, write->node, write->confirmed_ms, node);
+        const struct period known = model_has_silence(judge, write, node);
         may = periods_without(arena, may, periods_of(arena, known.start, known.end));
         periods_add(arena, &may, write->sent_ms, write->ends_ms + 1);
         must = periods_without(arena, must, periods_of(arena, write->ends_ms, NEVER));

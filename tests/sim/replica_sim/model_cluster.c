@@ -213,6 +213,15 @@ struct period model_has_write(const struct judge *judge, enum write_kind kind, s
                             kept_until_ms(judge, node, arrival_ms, arrival_ms + SYNC_MS) };
 }
 
+struct period model_has_silence(const struct judge *judge, const struct silence_write *write,
+                                size_t node)
+{
+    if (write->confirmed_ms == NEVER)
+        return NO_PERIOD;
+    const enum write_kind kind = write->has_warning ? WRITE_UNSAVED_SILENCE : WRITE_SILENCE;
+    return model_has_write(judge, kind, write->node, write->sent_ms, node);
+}
+
 /* Returns the period in which `node` must have the notification log entry of a message. That
  * requires that the sender ran without a pause until it read the receiver's confirmation. */
 struct period model_has_logged(const struct judge *judge, const struct message *message,
