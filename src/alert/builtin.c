@@ -213,9 +213,9 @@ static struct builtin_conditions main_process_conditions(const struct builtin_al
             STR("The file system of --storage.path has no room for the alerts. They are kept in "
                 "memory until they fit again.");
     if (inputs->storage_not_writable)
-        conditions.text[BUILTIN_STORAGE_NOT_WRITABLE] =
-            STR("The server cannot write to --storage.path. Silences and acknowledgements are kept "
-                "in memory, and are lost if all replicas stop.");
+        conditions.text[BUILTIN_STORAGE_NOT_WRITABLE] = STR(
+            "The server cannot write to --storage.path, or another server has locked it. Silences "
+            "and acknowledgements are kept in memory, and are lost if all replicas stop.");
     return conditions;
 }
 

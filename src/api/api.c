@@ -220,6 +220,13 @@ static void run_op_done(void *arg)
     struct api_call *call = arg;
     if (call->transport && call->op.ok)
         charge_view(call);
+
+    /* A header leaves Alertmanager's response body unchanged. See RFC 7234, section 5.5. */
+    if (call->op.is_unsaved)
+        http_response_header(
+            call->res, STR("Warning"),
+            STR("299 tocsin \"The change is in effect, but the server cannot write it to disk now. "
+                "It is lost if all replicas stop before it is saved.\""));
     call->op_done(&call->op);
 }
 

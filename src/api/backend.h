@@ -137,6 +137,7 @@ struct api_op {
 
     /* Results. */
     bool ok;
+    bool is_unsaved; /* A silence was changed, but the change is not on the disk. */
     struct err err;
     struct dispatch_view *view;
     struct silence_view *silences;

@@ -348,7 +348,7 @@ static void on_event(struct replica *replica, const struct replica_event *event)
         alert_engine_stop(replica->engine, replica->now);
         break;
     case REPLICA_CLOSE:
-        alert_engine_reject_pending(replica->engine);
+        alert_engine_complete_pending(replica->engine);
         break;
     }
 }
@@ -401,10 +401,10 @@ struct replica *replica_new(const struct replica_options *options, mono_ms now)
     return replica;
 }
 
-bool replica_open(struct replica *replica, struct fs *fs, struct str dir, struct str owner,
-                  struct engine_time now, struct err *err)
+void replica_open(struct replica *replica, struct storage_lock *lock, const struct err *lock_error,
+                  struct engine_time now)
 {
-    return alert_engine_open(replica->engine, fs, dir, owner, now, err);
+    alert_engine_open(replica->engine, lock, lock_error, now);
 }
 
 void replica_free(struct replica *replica)

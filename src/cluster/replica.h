@@ -69,10 +69,10 @@ struct replica_options {
 /* Creates a replica with empty state. The options and their strings are copied. */
 struct replica *replica_new(const struct replica_options *options, mono_ms now);
 
-/* Restores the state from the storage directory. See alert_engine_open() for the arguments and
- * errors. The first step returns the resulting log lines. */
-MUST_CHECK bool replica_open(struct replica *replica, struct fs *fs, struct str dir,
-                             struct str owner, struct engine_time now, struct err *err);
+/* Restores the state from the storage directory. See alert_engine_open() for the arguments.
+ * The first step returns the resulting log lines. */
+void replica_open(struct replica *replica, struct storage_lock *lock, const struct err *lock_error,
+                  struct engine_time now);
 
 /* Frees the replica, which may be NULL. No disk job may be running, and the gossip side must not
  * run again. */

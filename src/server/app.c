@@ -220,20 +220,28 @@ static bool has_builtin_alerts(const struct app *app)
 
     /* These setups keep running after a fault that no upstream alerting rule would report. */
     return app_is_combined(app) || app->options.config_extensions_file.n > 0 ||
-           app->options.web.access_file.n > 0 ||
-           (app->alerts && alertmanager_is_memory_only(app->alerts));
+           app->options.web.access_file.n > 0;
 }
 
 static bool serve_monitor(void *arg, struct err *err)
 {
     struct app *app = arg;
+
+    /* An unusable disk can lose silences, so it is reported unless built-in alerts are off. */
+    const bool reports_all = has_builtin_alerts(app);
+    const bool reports_disk =
+        app->alerts && !str_eq(app->options.alerting.builtin_alerts, STR("off"));
+    if (!reports_all && !reports_disk)
+        return true;
+
     const struct self_monitor_options options = { .runtime = app->runtime,
                                                   .process = &app->process,
                                                   .alerts = app->alerts,
                                                   .posts_rejected = &app->api.stats.posts_rejected,
                                                   .supervisor = app->supervisor,
-                                                  .prometheus = app->prometheus };
-    return !has_builtin_alerts(app) || self_monitor_start(&options, &app->monitor, err);
+                                                  .prometheus = app->prometheus,
+                                                  .reports_only_unusable_disk = !reports_all };
+    return self_monitor_start(&options, &app->monitor, err);
 }
 
 static void drain_monitor(void *arg)

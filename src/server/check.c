@@ -314,13 +314,21 @@ static void warn_of_unused_peers(const struct config *config, const struct optio
                                     : "the configuration has no route section"));
 }
 
+static bool is_empty_or_file(struct str path)
+{
+    struct fs *fs = fs_posix();
+    struct fs_stat status;
+    return path.n == 0 || (fs->stat(fs, path, &status, &(struct err){ 0 }) && !status.is_dir);
+}
+
 bool check_flags(const struct config *config, const struct options *flags, struct err *err)
 {
     warn_of_unused_peers(config, flags);
 
-    /* Alerting runs in a directory that it cannot write, but --config.check reports that. */
+    /* Alerting runs without a usable directory, but --config.check reports that. A path that is
+     * empty or names a file is a mistake in the flag. */
     if (config->has_alertmanager &&
-        (flags->config_check || !fs_exists(fs_posix(), flags->alerting.storage_path)) &&
+        (flags->config_check || is_empty_or_file(flags->alerting.storage_path)) &&
         !check_directory("storage.path", flags->alerting.storage_path, err))
         return false;
     if (!config->prometheus.present)

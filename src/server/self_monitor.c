@@ -76,6 +76,10 @@ static struct str describe_config_errors(struct self_monitor *monitor)
 
 static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
 {
+    if (monitor->options.reports_only_unusable_disk)
+        return (struct builtin_inputs){ .storage_not_writable = alertmanager_disk_alert_is_due(
+                                            monitor->options.alerts) };
+
     struct builtin_inputs inputs = { .config_error = describe_config_errors(monitor) };
     if (monitor->options.alerts) {
         inputs.sender_failure = sender_pool_take_failure(
@@ -86,7 +90,7 @@ static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
         inputs.safe_mode = alertmanager_is_in_safe_mode(monitor->options.alerts);
         inputs.storage_nearly_full = alertmanager_disk_is_nearly_full(monitor->options.alerts);
         inputs.alerts_exceed_volume = alertmanager_alerts_exceed_volume(monitor->options.alerts);
-        inputs.storage_not_writable = alertmanager_is_memory_only(monitor->options.alerts);
+        inputs.storage_not_writable = alertmanager_disk_alert_is_due(monitor->options.alerts);
         inputs.failing = alertmanager_failing_receivers(monitor->options.alerts);
     }
 

@@ -179,8 +179,8 @@ MUST_CHECK bool silence_spec_compile(struct silence_spec *spec, enum matcher_mod
 /* Releases the patterns that silence_spec_compile() has compiled. */
 void silence_spec_deinit(struct silence_spec *spec);
 
-/* A planned change. It takes effect only in silence_store_apply(), so that the caller can journal
- * it first. It is also used for gossip and for --log.silences. */
+/* A planned change. It takes effect only in silence_store_apply(). It is also used for the
+ * journal, for gossip and for --log.silences. */
 struct silence_change {
     enum { SILENCE_CREATED, SILENCE_UPDATED, SILENCE_EXPIRED_NOW } kind;
     const struct silence *silence; /* Retained until silence_changes_deinit(). */
@@ -190,9 +190,6 @@ struct silence_changes {
     /* A replacement first expires one silence and then creates another. */
     struct silence_change v[2];
     size_t n;
-
-    /* The store whose limit counts these changes, or NULL once they are applied. */
-    struct silence_store *planned;
 };
 
 /* Releases the changes, and discards them if they were not applied. */
@@ -216,7 +213,7 @@ MUST_CHECK bool silence_store_expire(struct silence_store *store, struct wire_ti
                                      struct err *err);
 
 /* Applies planned changes, except those that a newer record from a peer has superseded. The caller
- * must apply or discard a change before it plans another for the same silence. */
+ * must apply or discard a change before it plans another. */
 void silence_store_apply(struct silence_store *store, struct silence_changes *changes);
 
 /* Reports that the wall clock was set back to `now`. Silences that had expired by the earlier time

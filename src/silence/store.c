@@ -163,7 +163,7 @@ static size_t author_bytes(const struct silence_store *store, const struct silen
     return (size_t)silence_sum_get(&store->author_bytes, silence->created_by);
 }
 
-/* Counts the memory of a stored or planned silence. */
+/* Counts the memory of a stored silence. */
 static void add_bytes(struct silence_store *store, const struct silence *silence)
 {
     store->record_bytes += silence->record.n;
@@ -477,23 +477,8 @@ struct silence_stats *silence_store_stats(struct silence_store *store)
 
 /* ---- Commands ---- */
 
-/* Stops counting the changes towards the store's limit. */
-static void end_plan(struct silence_changes *changes)
-{
-    for (size_t i = 0; changes->planned && i < changes->n; i++) {
-        subtract_bytes(changes->planned, changes->v[i].silence);
-        if (changes->v[i].kind == SILENCE_CREATED) {
-            ASSERT(changes->planned->planned_count > 0);
-            changes->planned->planned_count--;
-            changes->planned->planned_steps -= changes->v[i].silence->match_steps;
-        }
-    }
-    changes->planned = NULL;
-}
-
 void silence_changes_deinit(struct silence_changes *changes)
 {
-    end_plan(changes);
     for (size_t i = 0; i < changes->n; i++)
         silence_release(changes->v[i].silence);
     changes->n = 0;
@@ -752,16 +737,10 @@ static void plan_change(struct silence_store *store, struct silence_changes *cha
     /* Only a replacement has two changes. */
     ASSERT(changes->n == 0 ||
            (changes->v[0].kind == SILENCE_EXPIRED_NOW && kind == SILENCE_CREATED));
-    changes->planned = store;
     changes->v[changes->n].kind = kind;
     changes->v[changes->n].expires_at =
         expiry_of_change(store, silence->id, silence->updated_at, silence->ends_at);
     changes->v[changes->n++].silence = silence;
-    add_bytes(store, silence);
-    if (kind == SILENCE_CREATED) {
-        store->planned_count++;
-        store->planned_steps += silence->match_steps;
-    }
 }
 
 /* Returns the version of a silence that ends now. The caller owns the reference. */
@@ -854,7 +833,7 @@ static bool check_total_cost(struct silence_store *store, struct wire_time now,
         return true;
 
     (void)silence_store_advance(store, now);
-    uint64_t steps = store->planned_steps + silence->match_steps;
+    uint64_t steps = silence->match_steps;
     uint64_t own_steps = steps;
     steps += (uint64_t)store->tally.complex_steps;
     own_steps +=
@@ -915,7 +894,7 @@ bool silence_store_set(struct silence_store *store, struct wire_time now,
         ASSERT(is_valid_id(prev->id));
         memcpy(id_out, prev->id.p, min_size(prev->id.n, SILENCE_ID_TEXT));
     } else {
-        size_t count = silence_store_count(store) + store->planned_count;
+        size_t count = silence_store_count(store);
         if (!spec->uses_reserve && store->options.silences_max > 0 &&
             count + 1 > (uint64_t)store->options.silences_max)
             return err_set(err, ERR_LIMIT, "exceeded maximum number of silences: %zu (limit: %lld)",
@@ -957,14 +936,11 @@ bool silence_store_expire(struct silence_store *store, struct wire_time now, str
 
 void silence_store_apply(struct silence_store *store, struct silence_changes *changes)
 {
-    /* Changes are applied once, to the store that planned them (S5). */
-    ASSERT(changes->n == 0 || changes->planned == store);
     for (size_t i = 0; i < changes->n; i++) {
         const struct silence_change *change = &changes->v[i];
         if (supersedes(map_get(&store->by_id, change->silence->id), change->silence))
             store_value(store, silence_retain(change->silence), change->expires_at);
     }
-    end_plan(changes);
 }
 
 void silence_store_clock_set_back(struct silence_store *store, struct wire_time now)

@@ -117,10 +117,8 @@ struct silence_store {
     struct index index;
     struct ack_index *acks;
     uint64_t version, queries;
-    uint64_t steps;         /* See silencer_steps(). */
-    size_t planned_count;   /* The number of planned creations that are not applied yet. */
-    uint64_t planned_steps; /* The match_steps of these. */
-    size_t bytes; /* The memory of the planned changes and the silences that are not stripped. */
+    uint64_t steps;     /* See silencer_steps(). */
+    size_t bytes;       /* The memory of the silences that are not stripped. */
     size_t small_bytes; /* The part of `bytes` in silences of up to SMALL_SILENCE_BYTES. */
     size_t stripped_bytes;
     size_t record_bytes;           /* The size of a snapshot. */

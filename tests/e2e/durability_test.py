@@ -517,17 +517,18 @@ def test_full_disk_is_reported_and_survived():
 
         # The reserve holds 1 MiB of silences, also across a restart on the full disk.
         def post_large():
-            status, _, body = call(
+            """Returns whether the silence was confirmed without a warning."""
+            status, headers, body = call(
                 server.port,
                 "POST",
                 "/api/v2/silences",
                 silence({"n": "large"}, comment="c" * 100_000, ends=FAR_FUTURE),
             )
-            if status == 200:
-                kept.append(json.loads(body)["silenceID"])
-            return status, body
+            assert status == 200, body
+            kept.append(json.loads(body)["silenceID"])
+            return "warning" not in headers
 
-        assert post_large()[0] == 200
+        assert post_large()
         server.kill()
         server = Server(
             GROUPED % sink.url, storage=disk.path, extra=["--data.maintenance-interval=200ms"]
@@ -535,11 +536,8 @@ def test_full_disk_is_reported_and_survived():
 
         # Ten silences of 100 kB fit into the reserve, and one is stored already.
         results = [post_large() for _ in range(10)]
-        assert [status for status, _ in results] == [200] * 9 + [500]
-        assert b"no space left on device" in results[-1][1].lower(), results[-1]
-        assert {s["id"] for s in get_json(server.port, "/api/v2/silences")} == set(kept), (
-            "a rejected silence is active"
-        )
+        assert results == [True] * 9 + [False]
+        assert {s["id"] for s in get_json(server.port, "/api/v2/silences")} == set(kept)
         assert call(server.port, "DELETE", "/api/v2/silence/" + kept[0]).status == 200
         assert call(server.port, "GET", "/-/ready").status == 200
         assert samples(server.port)["tocsin_storage_nearly_full"] == 1
@@ -563,17 +561,8 @@ def test_full_disk_is_reported_and_survived():
 
         # With free space, writes succeed again, and no acknowledged silence has been lost.
         disk.empty()
-
-        def accepted():
-            status, _, body = call(
-                server.port,
-                "POST",
-                "/api/v2/silences",
-                silence({"n": "after"}, comment="after", ends=FAR_FUTURE),
-            )
-            return status == 200 and json.loads(body)["silenceID"]
-
-        kept.append(wait_for("a silence is accepted again", accepted))
+        wait_for("the recovery", lambda: samples(server.port)["tocsin_storage_memory_only"] == 0)
+        assert post_large()
         wait_for(
             "the free space is reported",
             lambda: samples(server.port)["tocsin_storage_nearly_full"] == 0,

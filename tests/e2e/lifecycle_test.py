@@ -1160,8 +1160,9 @@ def test_data_files_of_another_user_allow_silences_and_keep_the_lock():
     for path in (first.directory, first.config_path, first.storage, os.path.dirname(program)):
         os.chmod(path, 0o777)
     nobody = {"storage": first.directory, "binary": program, "preexec": lambda: os.setuid(65534)}
-    second = Server(QUIET, wait=False, **nobody)
-    assert second.p.wait(20) == 1 and "is in use by" in second.output(), second.output()
+    second = Server(QUIET, **nobody)
+    wait_for("the log line", lambda: "is in use by" in second.output())
+    second.kill()
 
     first.kill()
     third = Server(QUIET, **nobody)

@@ -22,13 +22,19 @@ static bool count(void *arg, uint8_t type, struct str payload, struct err *err)
     return true;
 }
 
+static void ignore_segment(void *arg, struct str path, unsigned version)
+{
+    (void)arg, (void)path, (void)version;
+}
+
 /* Opens and closes the journal, and returns the total bytes of the replayed types and payloads. */
 static uint64_t replay(struct memfs *m, struct journal_stats *stats)
 {
-    struct journal *j;
+    struct journal *j = journal_new(memfs_fs(m), STR("d"), NULL);
     struct err err;
-    uint64_t seen = 0;
-    if (!journal_open(&j, memfs_fs(m), STR("d"), NULL, count, &seen, stats, &err))
+    uint64_t seen = 0, seen_read_only = 0;
+    if (!journal_read(j, ignore_segment, count, &seen_read_only, &err) ||
+        !journal_open(j, count, &seen, stats, &err) || seen != seen_read_only)
         abort();
     journal_close(j);
     return seen;

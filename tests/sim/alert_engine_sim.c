@@ -6,10 +6,9 @@
  * Clients create, edit and expire silences and post alerts. The checks are:
  *
  * - responses: Every request gets a response within 5 s, regardless of the disk.
- * - silences: An acknowledged silence survives every power failure unchanged. A rejected or pending
- *   silence is neither active nor broadcast, and does not reappear after a restart. The exception
- *   is a crash during the disk fault that caused the rejection, because nothing can be written
- *   then.
+ * - silences: No request fails because of the disk, and each change takes effect at once. It
+ *   survives every power failure once it is confirmed without a warning, or once the built-in alert
+ *   has ended. A warning is given only during or just after a disk fault.
  * - alerts: Acknowledged alerts survive a process crash. A power failure loses at most the last
  *   second. On a small volume, that does not apply while the engine reports that they do not fit.
  * - recovery: After the disk recovers, the engine reports no fault.
@@ -28,7 +27,6 @@
 enum {
     CALLS_MAX = 48,
     SILENCES_MAX = 400,
-    ALTERNATIVES_MAX = 8,
     ALERTS = 12,
     JOBS_MAX = 8,
     RESPONSE_MS_MAX = 5000,
@@ -57,12 +55,12 @@ struct call {
     struct label labels[2], annotation;
 };
 
-/* A silence that was acknowledged. */
+/* A silence that was created. Its changes are identified by the numbers of their requests. */
 struct expected_silence {
     char id[SILENCE_ID_TEXT];
-    int version;                        /* The number in its comment, or EXPIRED. */
-    int alternatives[ALTERNATIVES_MAX]; /* These versions are also allowed after a restart. */
-    size_t alternatives_count;
+    int version;                      /* The number in its comment, or EXPIRED. */
+    int expired_by;                   /* The first request that expired it, or 0. */
+    int last_confirmed, last_durable; /* With or without a warning, and known to be on the disk. */
 };
 
 struct expected_alert {
@@ -106,6 +104,7 @@ struct sim {
     int64_t fault_ends_ms; /* 0 while the disk is healthy. */
     int64_t healthy_since_ms;
     bool has_disk_faults;
+    bool alert_is_due;       /* The built-in alert about an unusable disk. */
     uint64_t volume_bytes;   /* The size of a small volume, or 0 if it is not measured. */
     uint64_t capacity_bytes; /* What a fault leaves of it, or 0. */
 
@@ -113,9 +112,6 @@ struct sim {
     struct call calls[CALLS_MAX];
     struct expected_silence silences[SILENCES_MAX];
     size_t silences_count;
-    /* The versions of new silences that may or may not exist after the next start. */
-    int possible_silences[SILENCES_MAX];
-    size_t possible_silences_count;
     int last_number;
     struct expected_alert alerts[ALERTS];
     struct attempt attempts[16];
@@ -170,7 +166,7 @@ static struct expected_silence *find_expected_silence(struct sim *sim, struct st
     return NULL;
 }
 
-static void expect_silence(struct sim *sim, struct str id, int version)
+static void expect_silence(struct sim *sim, struct str id, int version, int number)
 {
     struct expected_silence *expected = find_expected_silence(sim, id);
     if (!expected) {
@@ -180,6 +176,10 @@ static void expect_silence(struct sim *sim, struct str id, int version)
         memcpy(expected->id, id.p, SILENCE_ID_TEXT);
     }
     expected->version = version;
+    if (version != EXPIRED)
+        expected->expired_by = 0;
+    else if (!expected->expired_by)
+        expected->expired_by = number;
 }
 
 /* Returns the number of the request that wrote the silence, which is its comment, or EXPIRED. */
@@ -191,40 +191,47 @@ static int version_of(const struct silence *silence, struct wire_time time)
     return num_parse_i64(silence->comment, 10, &number) ? (int)number : 0;
 }
 
-static bool is_among(const int *values, size_t count, int wanted)
+/* Returns the version of a stored silence, or 0 if it does not exist. */
+static int stored_version(struct sim *sim, const struct expected_silence *expected)
 {
-    for (size_t i = 0; i < count; i++)
-        if (values[i] == wanted)
-            return true;
-    return false;
+    const struct silence *silence = silence_store_get(alert_engine_silences(sim->engine),
+                                                      str_of(expected->id, SILENCE_ID_TEXT));
+
+    /* A silence is still active at its end time. */
+    return silence ? version_of(silence, wire_time_add_ms(now(sim).wall, 1)) : 0;
 }
 
-/* Checks that the store holds exactly the acknowledged silences. After a start, it may also hold
- * writes that were pending at the crash or had failed with an I/O error. */
-static void check_silences(struct sim *sim, bool just_started)
+/* Checks that the store holds exactly the expected silences. */
+static void check_silences(struct sim *sim)
 {
-    struct silence_view *view = silence_store_view(alert_engine_silences(sim->engine));
-    const struct silence *silence;
-    for (size_t cursor = 0; (silence = silence_view_next(view, &cursor)) != NULL;) {
-        /* A silence is still active at its end time. */
-        int version = version_of(silence, wire_time_add_ms(now(sim).wall, 1));
-        struct expected_silence *expected = find_expected_silence(sim, silence->id);
-        const bool is_alternative =
-            expected ? is_among(expected->alternatives, expected->alternatives_count, version)
-                     : is_among(sim->possible_silences, sim->possible_silences_count, version);
-        if (just_started && is_alternative)
-            expect_silence(sim, silence->id, version);
-        else if (!expected)
-            fail(sim, "a silence exists that was not acknowledged", silence->comment);
-        else if (expected->version != version)
-            fail(sim, "a silence is not as acknowledged", silence->comment);
-    }
+    for (size_t i = 0; i < sim->silences_count; i++)
+        if (stored_version(sim, &sim->silences[i]) != sim->silences[i].version)
+            fail(sim, "a silence is not as requested",
+                 str_of(sim->silences[i].id, SILENCE_ID_TEXT));
+    if (silence_store_count(alert_engine_silences(sim->engine)) != sim->silences_count)
+        fail(sim, "a silence exists that was not requested", STR_EMPTY);
+}
+
+/* Checks after a start that each silence is at least as new as its last durable change, and expects
+ * the restored versions from then on. */
+static void check_restored_silences(struct sim *sim)
+{
+    size_t kept = 0;
     for (size_t i = 0; i < sim->silences_count; i++) {
-        struct str id = str_of(sim->silences[i].id, SILENCE_ID_TEXT);
-        if (!silence_store_get(alert_engine_silences(sim->engine), id))
-            fail(sim, "an acknowledged silence is lost", id);
+        struct expected_silence silence = sim->silences[i];
+        silence.version = stored_version(sim, &silence);
+        const int number = silence.version == EXPIRED ? silence.expired_by : silence.version;
+        if (number < silence.last_durable)
+            fail(sim, "a confirmed change is lost", str_of(silence.id, SILENCE_ID_TEXT));
+
+        silence.last_confirmed = silence.last_durable = number;
+        if (silence.version != EXPIRED)
+            silence.expired_by = 0;
+        if (number)
+            sim->silences[kept++] = silence;
     }
-    silence_view_release(view);
+    sim->silences_count = kept;
+    check_silences(sim);
 }
 
 /* Checks after a start that each alert is at least as new as the last write that had to survive. */
@@ -252,21 +259,20 @@ static void check_alerts(struct sim *sim, bool power_cut)
 
 /* ---- Responses ---- */
 
-/* Records that a silence request without a success may still take effect at the next start. */
-static void allow_either_outcome(struct sim *sim, const struct call *call)
+/* Records that a request has confirmed the change of a silence. */
+static void confirm_silence(struct sim *sim, const char id[SILENCE_ID_TEXT],
+                            const struct call *call)
 {
-    struct expected_silence *expected =
-        has_silence_id(call) ? find_expected_silence(sim, str_of(call->id, SILENCE_ID_TEXT)) : NULL;
-    int version = call->request.kind == ENGINE_EXPIRE_SILENCE ? EXPIRED : call->number;
-    if (expected && expected->alternatives_count < ALTERNATIVES_MAX)
-        expected->alternatives[expected->alternatives_count++] = version;
-
-    /* An update may also have expired the silence and created a new one. */
-    if (expected && call->request.kind == ENGINE_SET_SILENCE &&
-        expected->alternatives_count < ALTERNATIVES_MAX)
-        expected->alternatives[expected->alternatives_count++] = EXPIRED;
-    if (call->request.kind == ENGINE_SET_SILENCE && sim->possible_silences_count < SILENCES_MAX)
-        sim->possible_silences[sim->possible_silences_count++] = call->number;
+    struct expected_silence *expected = find_expected_silence(sim, str_of(id, SILENCE_ID_TEXT));
+    expected->last_confirmed = call->number;
+    if (expected->expired_by && expected->expired_by < call->number) {
+        /* A repeated expiry confirms the first one. An update leaves an expired silence alone. */
+        expected->last_confirmed = expected->expired_by;
+        if (call->request.kind == ENGINE_SET_SILENCE)
+            return;
+    }
+    if (!call->request.is_unsaved)
+        expected->last_durable = expected->last_confirmed;
 }
 
 /* Marks an alert as synced if it was written long enough ago and the disk has been healthy since.
@@ -302,29 +308,17 @@ static void on_response(struct sim *sim, struct call *call)
     }
 
     if (!call->request.ok) {
-        if (call->err.code == ERR_IO)
-            allow_either_outcome(sim, call);
-        return;
-    }
-    if (call->request.kind == ENGINE_EXPIRE_SILENCE) {
-        expect_silence(sim, str_of(call->id, SILENCE_ID_TEXT), EXPIRED);
+        fail(sim, "a silence request is rejected", err_text(&call->err));
         return;
     }
 
-    /* An update that returns another ID has expired the old silence. */
-    struct str id = str_of(call->id_out, SILENCE_ID_TEXT);
-    if (has_silence_id(call) && memcmp(call->id, call->id_out, SILENCE_ID_TEXT) != 0)
-        expect_silence(sim, str_of(call->id, SILENCE_ID_TEXT), EXPIRED);
-    expect_silence(sim, id, call->number);
-}
-
-/* Stops allowing failed silence writes to reappear. The engine truncates them from the journal once
- * the disk works again. */
-static void clear_alternatives(struct sim *sim)
-{
-    for (size_t i = 0; i < sim->silences_count; i++)
-        sim->silences[i].alternatives_count = 0;
-    sim->possible_silences_count = 0;
+    const bool is_healthy = !sim->fault_ends_ms && sim->now_ms - sim->healthy_since_ms > 3000;
+    if (call->request.is_unsaved && (is_healthy || !sim->has_disk_faults))
+        fail(sim, "a healthy disk causes a warning", str_c(call->comment));
+    if (has_silence_id(call))
+        confirm_silence(sim, call->id, call);
+    if (call->request.kind == ENGINE_SET_SILENCE)
+        confirm_silence(sim, call->id_out, call);
 }
 
 /* ---- Notifications ---- */
@@ -425,7 +419,7 @@ static void perform_effects(struct sim *sim)
         fail(sim, "the broadcast silences differ from the applied ones", STR_EMPTY);
     alert_engine_output_reset(sim->engine);
     if (changed && !sim->dead)
-        check_silences(sim, /*just_started=*/false);
+        check_silences(sim);
 }
 
 static void end_loop_iteration(struct sim *sim)
@@ -434,6 +428,11 @@ static void end_loop_iteration(struct sim *sim)
     alert_engine_flush(sim->engine, now(sim));
     perform_effects(sim);
     alert_engine_check(sim->engine);
+
+    const bool alert_was_due = sim->alert_is_due;
+    sim->alert_is_due = alert_engine_disk_alert_is_due(sim->engine, now(sim).mono);
+    for (size_t i = 0; alert_was_due && !sim->alert_is_due && i < sim->silences_count; i++)
+        sim->silences[i].last_durable = sim->silences[i].last_confirmed;
 }
 
 /* ---- Time ---- */
@@ -452,11 +451,8 @@ static void run_jobs(struct sim *sim)
             sim->jobs[sim->jobs_count++] = job;
             return;
         }
-        bool synced = job->kind == ENGINE_JOB_WRITE && job->ok && job->sync;
         alert_engine_job_done(sim->engine, now(sim), job);
         end_loop_iteration(sim);
-        if (synced)
-            clear_alternatives(sim);
     }
 }
 
@@ -579,6 +575,13 @@ static void submit_silence(struct sim *sim, bool expire)
     call->request.id_out = call->id_out;
     trace(sim, expire ? "expire" : "set", id, call->number);
     alert_engine_submit(sim->engine, now(sim), &call->request);
+
+    /* An update that returns another ID has expired the old silence. */
+    const struct str new_id = expire ? STR_EMPTY : str_of(call->id_out, SILENCE_ID_TEXT);
+    if (id.n && !str_eq(id, new_id))
+        expect_silence(sim, id, EXPIRED, call->number);
+    if (new_id.n)
+        expect_silence(sim, new_id, call->number, call->number);
     end_loop_iteration(sim);
 }
 
@@ -732,18 +735,15 @@ static void start_process(struct sim *sim, bool power_cut)
     rng_seed(&options.dispatch.rng, rng_u64(&sim->rng));
     sim->dead = false;
     sim->engine = alert_engine_new(&options, now(sim).mono);
-    if (!alert_engine_open(sim->engine, memfs_fs(sim->disk), STR("data"), STR("me"), now(sim),
-                           &err)) {
-        fail(sim, "the engine does not start", err_text(&err));
-        return;
-    }
+    struct storage_lock *lock = storage_lock_new(memfs_fs(sim->disk), STR("data"), STR("me"));
+    const bool has_lock = storage_lock_acquire(lock, &err);
+    alert_engine_open(sim->engine, lock, has_lock ? NULL : &err, now(sim));
 
     sim->starts++;
     for (size_t i = 0; i < ALERTS; i++)
         sim->alerts[i].may_reopen |= !sim->alerts[i].firing;
     perform_effects(sim);
-    check_silences(sim, /*just_started=*/true);
-    clear_alternatives(sim);
+    check_restored_silences(sim);
     check_alerts(sim, power_cut);
 
     const struct sender_members alone = { 0 };
@@ -760,9 +760,6 @@ static void kill_process(struct sim *sim, bool power_cut)
     trace(sim, power_cut ? "power cut" : "kill -9", STR_EMPTY, (int)faults.stop_after_ops);
     for (size_t i = 0; i < ALERTS; i++)
         mark_synced_if_old(sim, &sim->alerts[i]);
-    for (size_t i = 0; i < CALLS_MAX; i++)
-        if (sim->calls[i].is_pending && sim->calls[i].request.kind != ENGINE_PUT_ALERTS)
-            allow_either_outcome(sim, &sim->calls[i]);
 
     sim->dead = true;
     /* UINT64_MAX stops the disk at once. The jobs still run, so that the engine can free them. */
@@ -774,7 +771,7 @@ static void kill_process(struct sim *sim, bool power_cut)
             continue;
         alert_engine_job_done(sim->engine, now(sim), sim->jobs[i]);
     }
-    alert_engine_reject_pending(sim->engine);
+    alert_engine_complete_pending(sim->engine);
     perform_effects(sim);
     if (alerts_exceed_volume(sim))
         for (size_t i = 0; i < ALERTS; i++)
@@ -806,7 +803,7 @@ static void stop_process(struct sim *sim)
     }
     if (!alert_engine_is_done(sim->engine))
         fail(sim, "the engine does not stop", STR_EMPTY);
-    alert_engine_reject_pending(sim->engine);
+    alert_engine_complete_pending(sim->engine);
     perform_effects(sim);
     kill_process(sim, /*power_cut=*/false);
 }

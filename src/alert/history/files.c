@@ -231,6 +231,13 @@ bool history_files_append(struct history_files *files, wall_ms now, struct str e
     return true;
 }
 
+bool history_files_resume(struct history_files *files, wall_ms now)
+{
+    struct err ignored;
+    files->written_at = now;
+    return complete_segment(files, "history.old", &ignored) && rotate(files, now, &ignored);
+}
+
 void history_files_expire(struct history_files *files, wall_ms now)
 {
     if (period_has_ended(files, now))
@@ -264,6 +271,15 @@ static size_t load_segment(struct fs *fs, struct str path, struct history *histo
     if (!ok)
         log_warn("Failed to read the history file", LOG_STR("file", path), LOG_ERR(&err));
     return valid_bytes;
+}
+
+void history_files_read(const struct history_files *files, struct history *history)
+{
+    struct segment_list list;
+    list_segments(files->fs, files->dir, &list);
+    for (size_t i = 0; i < list.n; i++)
+        load_segment(files->fs, list.v[i].path, history);
+    arena_deinit(&list.arena);
 }
 
 void history_files_load(struct history_files *files, wall_ms now, struct history *history)

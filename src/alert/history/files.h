@@ -28,6 +28,13 @@ struct history_files {
  * is logged and skipped, and a corrupt tail is discarded. Call it once, before the first write. */
 void history_files_load(struct history_files *files, wall_ms now, struct history *history);
 
+/* Loads the files like history_files_load(), but changes none, so another process may own them. */
+void history_files_read(const struct history_files *files, struct history *history);
+
+/* Prepares for writing after another process may have changed the files, by completing the file
+ * `history`. Returns false if that cannot be renamed, and nothing may be appended then. */
+MUST_CHECK bool history_files_resume(struct history_files *files, wall_ms now);
+
 /* Appends the output of history_drain(). Nothing is written if the volume has no room for a
  * history. Fails with the error of the file system, in which case the events are not retried. */
 MUST_CHECK bool history_files_append(struct history_files *files, wall_ms now, struct str events,

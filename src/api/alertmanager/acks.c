@@ -80,8 +80,6 @@ static void on_stored(struct api_op *op)
         int status = 400;
         if (op->err.code == ERR_UNAVAILABLE)
             status = 503;
-        else if (op->err.code == ERR_IO)
-            status = 500;
         api_respond_failure(call, status, "Failed to create acknowledgement", err_text(&op->err));
         return;
     }

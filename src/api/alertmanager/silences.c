@@ -295,8 +295,6 @@ static void on_stored(struct api_op *op)
             status = 404;
         else if (op->err.code == ERR_UNAVAILABLE)
             status = 503;
-        else if (op->err.code == ERR_IO)
-            status = 500;
         api_respond_failure(call, status, "Failed to create silence", err_text(&op->err));
         return;
     }

@@ -123,10 +123,8 @@ void engine_scan_alerts(struct alert_engine *engine, struct engine_time now)
     submit_records(engine);
 }
 
-/* Passes at most DISPATCH_ALERTS_MAX alerts to the dispatcher, and saves and reports the
- * changes. */
-static void apply_slice(struct alert_engine *engine, struct engine_time now,
-                        struct dispatch_alert *alerts, size_t n, enum alert_origin origin)
+void engine_apply_alerts(struct alert_engine *engine, struct engine_time now,
+                         struct dispatch_alert *alerts, size_t n, enum alert_origin origin)
 {
     engine_run_dispatcher(engine, now,
                           &(struct dispatch_event){ .kind = origin == ALERT_FROM_PEER
@@ -159,7 +157,8 @@ static void apply_slice(struct alert_engine *engine, struct engine_time now,
 void engine_put_own_alert(struct alert_engine *engine, struct engine_time now,
                           const struct alert_spec *spec)
 {
-    apply_slice(engine, now, &(struct dispatch_alert){ .spec = spec }, 1, ALERT_FROM_SENDER);
+    engine_apply_alerts(engine, now, &(struct dispatch_alert){ .spec = spec }, 1,
+                        ALERT_FROM_SENDER);
 }
 
 /* ---- Senders ---- */
@@ -192,7 +191,7 @@ void engine_store_alerts(struct alert_engine *engine, struct engine_time now,
         size_t n = 0;
         for (; at < request->specs_count && n < ARRAY_LEN(slice); at++)
             slice[n++] = (struct dispatch_alert){ .spec = &request->specs[at] };
-        apply_slice(engine, now, slice, n, ALERT_FROM_SENDER);
+        engine_apply_alerts(engine, now, slice, n, ALERT_FROM_SENDER);
 
         for (const struct dispatch_alert *alert = slice; alert < slice + n; alert++) {
             if (alert->change != ALERT_OVER_BUDGET)
@@ -228,7 +227,7 @@ bool alert_engine_merge_alerts(struct alert_engine *engine, struct engine_time n
     }
 
     if (n)
-        apply_slice(engine, now, slice, n, ALERT_FROM_PEER);
+        engine_apply_alerts(engine, now, slice, n, ALERT_FROM_PEER);
     for (size_t i = 0; i < n; i++)
         if (slice[i].change == ALERT_OVER_BUDGET || slice[i].change == ALERT_REJECTED)
             remember_rejected(engine, slice[i].update->fp);

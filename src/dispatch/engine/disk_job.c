@@ -1,5 +1,5 @@
-/* Performs the engine's disk jobs. This is the only part of the engine that runs on the disk
- * thread, and it uses nothing but the job. */
+/* Performs the engine's disk jobs. The code runs on the disk thread, and uses nothing but the
+ * job. */
 #include "dispatch/engine/engine_int.h"
 
 #include "alert/history/files.h"
@@ -159,9 +159,14 @@ bool engine_job_step(struct engine_job *job)
         job->ok = journal_write(job->journal, &job->batch, job->sync, &job->err);
     else if (job->kind == ENGINE_JOB_SYNC)
         job->ok = journal_sync(job->journal, &job->err);
+    else if (job->kind == ENGINE_JOB_ATTACH)
+        job->ok = directory_lock_and_read(job->reader, &job->err);
     else if (snapshot_step(job))
         return true;
 
+    /* Trimming deletes files, which needs the lock. */
+    if (job->kind == ENGINE_JOB_ATTACH && !job->ok)
+        job->measures = false;
     if (job->measures)
         job->measures = volume_measure_and_trim(job->volume, job->next_state_bytes, &job->usage);
     return false;

@@ -24,10 +24,14 @@ void engine_emit_record(struct alert_engine *engine, enum engine_effect_kind kin
 
 void engine_respond(struct alert_engine *engine, struct engine_request *request, bool ok)
 {
-    /* The caller gets the request back, so it must not hold any silences. */
-    ASSERT(request->changes.n == 0);
     request->ok = ok;
     engine_add_effect(engine, ENGINE_EFFECT_RESPONSE)->request = request;
+}
+
+void engine_respond_from_memory(struct alert_engine *engine, struct engine_request *request)
+{
+    request->is_unsaved = request->kind != ENGINE_PUT_ALERTS;
+    engine_respond(engine, request, /*ok=*/true);
 }
 
 void engine_log(struct alert_engine *engine, enum log_level level, const char *text,

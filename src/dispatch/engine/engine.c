@@ -16,8 +16,8 @@ const struct metric_desc alert_engine_metrics[] = {
     METRIC(GAUGE, struct alert_engine_stats, stalled_seconds, "tocsin_journal_stalled_seconds",
            "How long the journal write in progress has been waiting for the disk."),
     METRIC(GAUGE, struct alert_engine_stats, memory_only, "tocsin_storage_memory_only",
-           "1 if --storage.path has not been writable since the start, so that silences are kept "
-           "only in memory."),
+           "1 while changes to silences are kept only in memory, because --storage.path is "
+           "failing, hanging or locked by another server."),
     METRIC(GAUGE, struct alert_engine_stats, alerts_memory_only,
            "tocsin_storage_alerts_memory_only",
            "1 while alerts are kept only in memory because the file system of --storage.path has "
@@ -63,7 +63,7 @@ static void put_alerts(struct alert_engine *engine, struct engine_time now,
 
     /* While the disk fails, the alerts stay in memory until a snapshot persists them. If nothing is
      * buffered, no batch would complete the request. */
-    if (engine->disk.failing || engine->disk.latency == DISK_TIMED_OUT ||
+    if (engine->disk.fault != DISK_OK || engine->disk.latency == DISK_TIMED_OUT ||
         engine->disk.records_dropped || journal_buffered_bytes(engine->journal) == 0)
         engine_respond(engine, request, /*ok=*/true);
     else
@@ -80,7 +80,7 @@ void alert_engine_submit(struct alert_engine *engine, struct engine_time now,
     } else if (request->kind == ENGINE_PUT_ALERTS) {
         put_alerts(engine, now, request);
     } else {
-        engine_plan_silence(engine, now, request);
+        engine_change_silence(engine, now, request);
     }
 }
 
@@ -152,6 +152,8 @@ void alert_engine_step(struct alert_engine *engine, struct engine_time now)
         alert_engine_dispatch_event(engine, now, /*event=*/NULL);
     engine_merge_step(engine, now);
     engine_check_stall(engine, now);
+    if (is_due(engine_attach_deadline(engine), now))
+        engine_attach_step(engine, now);
     engine_disk_step(engine, now);
     if (is_due(budget_deadline(engine), now))
         relieve_budget(engine, now);
@@ -177,6 +179,7 @@ mono_ms alert_engine_deadline(const struct alert_engine *engine)
     earliest = mono_min(earliest, mono_min(budget_deadline(engine), engine_scan_deadline(engine)));
     earliest =
         mono_min(earliest, mono_min(engine->heartbeats.step_at, engine_space_deadline(engine)));
+    earliest = mono_min(earliest, engine_attach_deadline(engine));
     return mono_min(mono_min(earliest, dispatch_deadline(engine->dispatch)),
                     mono_min(engine_disk_deadline(engine), engine_snapshot_deadline(engine)));
 }
@@ -208,7 +211,6 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
     arena_init(&engine->record_arena, ARENA_NO_LIMIT);
 
     engine->writer.waiting.last = &engine->writer.waiting.first;
-    engine->silence_requests.blocked.last = &engine->silence_requests.blocked.first;
     engine->merge_queue_last = &engine->merge_queue;
 
     for (size_t i = 0; i < ENGINE_JOB_KINDS; i++)
@@ -218,6 +220,7 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
     engine->snapshot.next_at = mono_add(now, options->maintenance_ms);
     engine->gc.regular_at = mono_add(now, options->alerts_gc_ms);
     engine->writer.sync_at = engine->disk.stall_check_at = MONO_NEVER;
+    atomic_init(&engine->disk.alert_at_ms, MONO_NEVER.ms);
     engine->writer.written_at = engine->writer.saved_at = engine->gc.early_at = now;
     return engine;
 }
@@ -234,10 +237,8 @@ void alert_engine_free(struct alert_engine *engine)
     journal_close(engine->journal);
     if (engine->disk.jobs[ENGINE_JOB_SNAPSHOT].temp)
         engine_job_discard_pieces(&engine->disk.jobs[ENGINE_JOB_SNAPSHOT]);
-    if (engine->lock)
-        engine->fs->close(engine->fs, engine->lock);
-    if (engine->dir_lock)
-        engine->fs->close(engine->fs, engine->dir_lock);
+    directory_reader_reset(&engine->attach.reader);
+    storage_lock_free(engine->attach.reader.lock);
     dispatch_free(engine->dispatch);
     nflog_free(engine->nflog);
     silence_store_free(engine->silences);
@@ -250,7 +251,6 @@ void alert_engine_free(struct alert_engine *engine)
         buf_deinit(&engine->disk.jobs[ENGINE_JOB_SNAPSHOT].files[i].bytes);
     silence_view_release(
         engine->disk.jobs[ENGINE_JOB_SNAPSHOT].files[ENGINE_FILE_SILENCES].silences);
-    map_deinit(&engine->silence_requests.uncommitted);
 
     notify_out_deinit(&engine->out.notify);
     arena_deinit(&engine->out.arena);
@@ -285,30 +285,17 @@ bool alert_engine_is_done(const struct alert_engine *engine)
     return engine->state == ENGINE_STOPPED;
 }
 
-void alert_engine_reject_pending(struct alert_engine *engine)
-{
-    struct engine_request *request;
-    while ((request = engine_request_list_pop(&engine->writer.waiting)) != NULL ||
-           (request = engine_request_list_pop(&engine->silence_requests.blocked)) != NULL) {
-        if (request->kind == ENGINE_PUT_ALERTS)
-            engine_respond(engine, request, /*ok=*/true);
-        else
-            engine_reject(engine, request, ERR_UNAVAILABLE, "the server is shutting down");
-    }
-    ASSERT(engine->silence_requests.uncommitted.count == 0); /* See invariant C1 in silences.c. */
-}
-
 void alert_engine_check(const struct alert_engine *engine)
 {
     const struct engine_disk *disk = &engine->disk;
     const bool is_stalled = disk->latency != DISK_RESPONSIVE;
-    ASSERT((disk->error.n > 0) == (disk->failing || is_stalled));
-    ASSERT(disk->failing || !disk->is_memory_only);
+    const bool is_attached = engine->attach.state == DIRECTORY_ATTACHED;
+    ASSERT(is_attached || engine_disk_is_unusable(engine));
     ASSERT(!is_stalled || mono_before(engine_oldest_job_time(engine), MONO_NEVER));
-    ASSERT(disk->latency != DISK_TIMED_OUT || engine->writer.waiting.n == 0);
+    ASSERT(!engine_disk_is_unusable(engine) || engine->writer.waiting.n == 0);
     ASSERT(disk->outstanding[ENGINE_JOB_SNAPSHOT] || engine->snapshot.phase != SNAP_WRITING);
     ASSERT(!disk->outstanding[ENGINE_JOB_SNAPSHOT] || engine->snapshot.phase >= SNAP_ALERTS);
-    ASSERT(engine->state != ENGINE_STOPPING || engine->snapshot.phase != SNAP_IDLE);
+    ASSERT(engine->state != ENGINE_STOPPING || engine->snapshot.phase != SNAP_IDLE || !is_attached);
     dispatch_check(engine->dispatch);
 }
 
@@ -321,13 +308,6 @@ void alert_engine_update_gauges(struct alert_engine *engine, struct engine_time 
     dispatch_collect(engine->dispatch, now.wall);
     engine_heartbeats_update_gauges(engine, now);
     silence_store_collect(engine->silences, now.wall);
-}
-
-struct str alert_engine_disk_error(const struct alert_engine *engine)
-{
-    if (engine->disk.error.n == 0 && engine->space.storage != ALERTS_STORED)
-        return STR("keeps alerts only in memory, because its volume has no room for them");
-    return buf_view(&engine->disk.error);
 }
 
 struct alert_engine_stats *alert_engine_stats(struct alert_engine *engine)

@@ -3,22 +3,19 @@
  *
  *      event, now -> alert_engine_*() -> effects (alert_engine_output()), alert_engine_deadline()
  *
- * The creation, update or expiry of a silence is applied, broadcast and acknowledged only after its
- * record has been synced. A rejected change leaves no trace. Alerts and notification log entries
- * apply immediately, are written before the response, and are synced within
- * ENGINE_SYNC_INTERVAL_MS. A re-send is written later (alert/store.h).
- * If the write fails, they stay in memory until the disk recovers. On a
- * full disk, silences are written to the journal's reserve for as long as that has room.
+ * Every change is applied and broadcast immediately. The creation, update or expiry of a silence is
+ * confirmed only after its record has been synced. Alerts and notification log entries are written
+ * before the response, and are synced within ENGINE_SYNC_INTERVAL_MS. A re-send is written later
+ * (alert/store.h). On a full disk, silences go to the journal's reserve while that has room.
  *
  * Alerts are stored only while the volume has room for them (volume.h). Otherwise they are kept in
  * memory, as in Alertmanager, until they fit again.
  *
- * Another exception is a directory that is not writable at startup. Alertmanager runs with one, so
- * silences then apply immediately, like alerts, until the first write succeeds.
- *
- * Every request gets a response within ENGINE_REQUEST_TIMEOUT_MS, even if the disk is stalled.
- * Recovery is automatic: the engine retries a failing disk every ENGINE_SYNC_INTERVAL_MS, and then
- * writes a snapshot to replace any records that were lost.
+ * No request fails because of the disk. If a write fails or exceeds ENGINE_REQUEST_TIMEOUT_MS, or
+ * another process holds the lock, the disk is unusable: changes stay in memory, and the response to
+ * a silence request says so. The engine retries every ENGINE_SYNC_INTERVAL_MS. It merges the
+ * content of the directory before it writes again, and a snapshot replaces any records that were
+ * lost.
  *
  * The engine takes the time as an argument, does not block after it has been opened, and divides
  * long work into bounded slices. It describes disk I/O as a struct engine_job for another thread to
@@ -33,6 +30,7 @@
 #include "base/log.h"
 #include "dispatch/dispatch.h"
 #include "dispatch/engine/journal/journal.h"
+#include "dispatch/engine/lock.h"
 #include "dispatch/engine/volume.h"
 #include "dispatch/nflog/nflog.h"
 #include "model/replica.h"
@@ -101,25 +99,30 @@ struct engine_request {
     /* Receives the ID from ENGINE_SET_SILENCE. It must hold SILENCE_ID_TEXT bytes. */
     char *id_out;
     bool ok;
+    bool is_unsaved; /* The silence was changed, but the change is not on the disk. */
 
     /* The number of posted alerts that did not fit into the memory budget. The others were stored
      * and ok is set, but err describes the rejection as ERR_LIMIT. */
     size_t over_budget;
 
-    /* On failure, ERR_IO if the record could not be written, ERR_UNAVAILABLE during shutdown, or an
-     * error of silence_store_set(). */
+    /* On failure, ERR_UNAVAILABLE during shutdown, or an error of silence_store_set(). */
     struct err *err;
 
     /* The remaining fields are private to the engine. */
     struct engine_request *next;
     uint64_t ticket;
     mono_ms since;
-    struct silence_changes changes;
 };
 
 /* ---- Disk jobs ---- */
 
-enum engine_job_kind { ENGINE_JOB_WRITE, ENGINE_JOB_SYNC, ENGINE_JOB_SNAPSHOT, ENGINE_JOB_KINDS };
+enum engine_job_kind {
+    ENGINE_JOB_WRITE,
+    ENGINE_JOB_SYNC,
+    ENGINE_JOB_SNAPSHOT,
+    ENGINE_JOB_ATTACH,
+    ENGINE_JOB_KINDS
+};
 enum engine_file_kind { ENGINE_FILE_SILENCES, ENGINE_FILE_NFLOG, ENGINE_FILE_ALERTS, ENGINE_FILES };
 struct engine_file {
     struct str path;
@@ -143,6 +146,7 @@ struct engine_job {
     struct journal *journal;
     struct journal_batch batch; /* The records that ENGINE_JOB_WRITE appends. */
     bool sync;
+    struct directory_reader *reader; /* ENGINE_JOB_ATTACH locks and reads the directory with it. */
 
     /* A job with `measures` ends with volume_measure_and_trim(), and clears it if that fails. */
     bool measures;
@@ -230,15 +234,15 @@ struct alert_engine;
 struct alert_engine *alert_engine_new(const struct alert_engine_options *options, mono_ms now);
 
 /* Frees the engine, which may be NULL. No disk job may be outstanding. Pending requests get no
- * response, so call alert_engine_reject_pending() first. */
+ * response, so call alert_engine_complete_pending() first. */
 void alert_engine_free(struct alert_engine *engine);
 
-/* Locks the storage directory, creating it if necessary, and restores the state in it. owner is
- * written to the lock file to identify this process. Call it once, before the first event. It fails
- * if another process holds the lock, the directory cannot be created, or a snapshot cannot be read.
- * A directory that is full or not writable is not an error. */
-MUST_CHECK bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str dir,
-                                  struct str owner, struct engine_time now, struct err *err);
+/* Restores the state in the lock's directory, and takes ownership of the lock. lock_error is NULL
+ * if storage_lock_acquire() has succeeded. Otherwise it is the reason, and that call may still be
+ * running on the disk thread. If the lock is not held or a file cannot be read or written, the
+ * engine starts with an unusable disk. Call it once, before the first event. It blocks. */
+void alert_engine_open(struct alert_engine *engine, struct storage_lock *lock,
+                       const struct err *lock_error, struct engine_time now);
 
 /* Appends the next slice of an `alerts` file for a backup. Returns true if more remain. The file
  * has the alerts that are not resolved at `now`. Start with *cursor at 0 and an empty buffer. */
@@ -246,14 +250,13 @@ bool alert_engine_export_alerts(struct alert_engine *engine, struct wire_time no
                                 struct buf *out);
 
 /* Starts the shutdown: new requests are rejected and a final snapshot is written.
- * alert_engine_is_done() returns true when that snapshot has finished. */
+ * alert_engine_is_done() returns true when that snapshot has finished or is impossible. */
 void alert_engine_stop(struct alert_engine *engine, struct engine_time now);
 bool alert_engine_is_stopping(const struct alert_engine *engine);
 bool alert_engine_is_done(const struct alert_engine *engine);
 
-/* Completes all pending requests. Posted alerts succeed, because they are already in memory, and
- * silence requests fail with ERR_UNAVAILABLE. */
-void alert_engine_reject_pending(struct alert_engine *engine);
+/* Completes the requests that wait for the disk. They succeed, because they have been applied. */
+void alert_engine_complete_pending(struct alert_engine *engine);
 
 /* Returns the accumulated effects. The caller performs them and then resets the output. */
 struct engine_output *alert_engine_output(struct alert_engine *engine);
@@ -321,6 +324,14 @@ void alert_engine_check(const struct alert_engine *engine);
 /* Returns a description of the current disk failure or lack of space, or an empty string if all
  * state is being stored. The string is valid until the next event. */
 struct str alert_engine_disk_error(const struct alert_engine *engine);
+
+/* Returns true if the built-in alert about an unusable disk must fire at `now`. It may be called on
+ * any thread. */
+bool alert_engine_disk_alert_is_due(const struct alert_engine *engine, mono_ms now);
+
+/* Returns 0 while no module may change the storage directory. Otherwise it returns a number that
+ * increases whenever another process may have changed the files. It may be called on any thread. */
+uint64_t alert_engine_directory_epoch(const struct alert_engine *engine);
 
 /* Updates the gauges that depend on the time or require a scan of the stores. */
 void alert_engine_update_gauges(struct alert_engine *engine, struct engine_time now);

@@ -1,28 +1,34 @@
 /* The private state of the alert engine, and the functions that its source files share. Everything
- * except the last two runs on the alert thread. A file calls only those below it in this list.
+ * except the last four runs on the alert thread. A file calls only those below it in this list.
  *
  *      engine.c          events, garbage collection of alerts and the lifecycle
  *      restore.c         the storage directory at startup
  *      completion.c      finished and stalled disk jobs, and the requests that wait for them
+ *      attach.c          merging a directory that has become usable
  *      snapshot.c        maintenance and snapshots
  *      merge.c           silences and notification log entries from peers
- *      silences.c        planning and committing silence requests
+ *      silences.c        silence requests
  *      heartbeats.c      heartbeats and their alerts
  *      alerts.c          alerts from senders, rule groups and peers
  *      dispatcher.c      steps of the dispatcher
  *      journal_writer.c  journal batches and test writes
+ *      disk_state.c      whether the disk is unusable
  *      space.c           whether the alerts fit the volume
  *      effects.c         the engine's output
  *      disk_job.c        the work of the disk thread
+ *      directory.c       reading the directory of a running engine
+ *      lock.c            the lock of the directory
  *      volume.c          the budget of the volume */
 #ifndef TOCSIN_DISPATCH_ENGINE_ENGINE_INT_H
 #define TOCSIN_DISPATCH_ENGINE_ENGINE_INT_H
 
-#include "base/map.h"
 #include "base/mem.h"
 #include "base/stopwatch.h"
 #include "dispatch/engine/alert_digest.h"
+#include "dispatch/engine/directory_int.h"
 #include "dispatch/engine/engine.h"
+
+#include <stdatomic.h>
 
 enum journal_type { /* The types of journal records. See docs/developers/formats/journal.md. */
                     JOURNAL_SILENCE = 1,
@@ -57,7 +63,6 @@ enum snapshot_phase {
     SNAP_IDLE,
     SNAP_GC_SILENCES,
     SNAP_GC_NFLOG,
-    SNAP_SETTLE,
     SNAP_SILENCES,
     SNAP_NFLOG,
     SNAP_ALERTS,
@@ -93,7 +98,8 @@ struct engine_heartbeats {
 /* The schedule of journal batches and syncs (journal_writer.c). */
 struct engine_writer {
     struct engine_request_list waiting; /* Requests that wait for a write, in ticket order. */
-    bool has_silence;                   /* A silence record was proposed since the last batch. */
+    uint64_t sync_ticket;               /* Batches are synced until this record is written. */
+    uint64_t written_ticket;            /* The last record that was written. */
     bool unsynced;                      /* Data has been written but not synced. */
     bool gathering; /* The next batch waits for more records, at most until gather_until. */
     mono_ms gather_until;
@@ -107,21 +113,48 @@ struct engine_writer {
 enum disk_latency {
     DISK_RESPONSIVE,
     DISK_STALLED,   /* A job has taken longer than ENGINE_STALL_MS. */
-    DISK_TIMED_OUT, /* The requests that waited for the stalled job have timed out. */
+    DISK_TIMED_OUT, /* A job or a request has waited for ENGINE_REQUEST_TIMEOUT_MS. */
 };
 
-/* The jobs and the health of the disk (journal_writer.c and completion.c). */
+/* The last failure. Only a successful write ends it. */
+enum disk_fault {
+    DISK_OK,
+    DISK_FULL, /* The reserve still takes the silences. */
+    DISK_FAILING,
+    DISK_LOCKED, /* By another process. */
+};
+
+/* The jobs and the health of the disk (disk_state.c, journal_writer.c and completion.c). */
 struct engine_disk {
     struct engine_job jobs[ENGINE_JOB_KINDS];
     bool outstanding[ENGINE_JOB_KINDS]; /* The disk thread has the job. */
     mono_ms posted_at[ENGINE_JOB_KINDS];
-    bool failing;        /* The last write failed. */
-    bool is_memory_only; /* The directory has not been writable since the start. */
+    enum disk_fault fault;
     enum disk_latency latency;
-    bool records_dropped; /* Only a snapshot can persist the full state. */
+    bool records_dropped; /* Since the last successful write. */
     mono_ms stall_check_at;
     size_t test_write_bytes; /* The size of the next test write, based on the write that failed. */
-    struct buf error;        /* Not empty exactly while the disk is failing or stalled. */
+    struct buf error;        /* Describes the fault. */
+
+    /* An unusable disk is reported until the changes of that period are saved. */
+    bool needs_snapshot;         /* The journal may lack some of them. */
+    uint64_t unsaved_ticket;     /* The last of their records. */
+    _Atomic int64_t alert_at_ms; /* The monotonic start of the alert. Any thread may read it. */
+};
+
+/* The engine's access to the storage directory (attach.c). */
+struct engine_attach {
+    enum { DIRECTORY_DETACHED, DIRECTORY_MERGING, DIRECTORY_ATTACHED } state;
+    uint64_t count;         /* How often the engine has become attached. */
+    _Atomic uint64_t epoch; /* See alert_engine_directory_epoch(). */
+    mono_ms retry_at;
+    bool was_last_attempt;          /* The latest attempt began during the shutdown. */
+    struct directory_reader reader; /* ENGINE_JOB_ATTACH lends it to the disk thread. */
+
+    /* The progress of the merge. */
+    struct str unmerged[REPLICATED_STATES];
+    bool merges_alerts;
+    size_t alerts_cursor;
 };
 
 enum alert_storage { ALERTS_STORED, ALERTS_IN_MEMORY, ALERTS_RETURNING };
@@ -138,19 +171,12 @@ struct engine_space {
     uint32_t estimates;
 };
 
-/* Serializes the requests that change the same silence (silences.c). */
-struct engine_silence_requests {
-    struct map uncommitted;             /* Maps a silence ID to the request that is changing it. */
-    struct engine_request_list blocked; /* Further requests for those IDs. */
-};
-
 /* The progress of maintenance and of its snapshot (snapshot.c). */
 struct engine_snapshot {
     enum snapshot_phase phase;
     mono_ms next_at;
-    bool is_requested;      /* A snapshot is needed that has not rotated the journal yet. */
-    bool has_failed;        /* The outcome of the last snapshot. */
-    uint64_t settle_ticket; /* The last journal record before the rotation. */
+    bool is_requested; /* A snapshot is needed that has not rotated the journal yet. */
+    bool has_failed;   /* The outcome of the last snapshot. */
     /* The position within the phase. Each phase uses one of these. */
     uint64_t record_cursor;
     uint32_t alert_cursor;
@@ -162,8 +188,6 @@ struct engine_snapshot {
     struct stopwatch phase_watch;
     double phase_seconds[SNAP_WRITING];
 };
-
-enum { REPLICATED_SILENCES, REPLICATED_NFLOG, REPLICATED_STATES };
 
 struct alert_engine {
     struct alert_engine_options options;
@@ -180,7 +204,7 @@ struct alert_engine {
 
     /* Persistence. */
     struct fs *fs;
-    struct fs_file *lock, *dir_lock; /* Either may be NULL. */
+    struct engine_attach attach;
     struct arena paths;
     struct journal *journal;
     struct engine_writer writer;
@@ -188,7 +212,6 @@ struct alert_engine {
     struct volume volume;
     struct engine_space space;
     struct engine_saving saving;
-    struct engine_silence_requests silence_requests;
     struct engine_snapshot snapshot;
 
     /* State from peers. */
@@ -214,6 +237,9 @@ void engine_emit_record(struct alert_engine *engine, enum engine_effect_kind kin
 
 /* Completes a request. */
 void engine_respond(struct alert_engine *engine, struct engine_request *request, bool ok);
+
+/* Completes a request successfully although its records have not been written. */
+void engine_respond_from_memory(struct alert_engine *engine, struct engine_request *request);
 
 /* ---- disk_job.c ---- */
 
@@ -246,6 +272,24 @@ void engine_space_snapshot_written(struct alert_engine *engine, uint64_t needed_
 void engine_space_step(struct alert_engine *engine, struct engine_time now);
 mono_ms engine_space_deadline(const struct alert_engine *engine);
 
+/* ---- disk_state.c ---- */
+
+/* Returns true if a silence cannot be stored in time, so that no request waits for the disk. */
+bool engine_disk_is_unusable(const struct alert_engine *engine);
+
+/* Allows writes. The engine must hold the lock and have the content of the directory. */
+void engine_set_attached(struct alert_engine *engine);
+
+/* Stops all writes, and schedules the next attempt of attach.c. */
+void engine_detach(struct alert_engine *engine, struct engine_time now, const struct err *why);
+
+/* Records a failed write or sync. batch may be NULL if no silence was being written. */
+void engine_write_failed(struct alert_engine *engine, struct engine_time now, const struct err *why,
+                         const struct journal_batch *batch);
+
+/* Updates the gauge and the condition of the built-in alert. */
+void engine_publish_disk_state(struct alert_engine *engine, struct engine_time now);
+
 /* ---- dispatcher.c ---- */
 
 /* Runs a step of the dispatcher and journals its changes. event may be NULL, as for
@@ -258,6 +302,11 @@ void engine_run_dispatcher(struct alert_engine *engine, struct engine_time now,
 void engine_scan_alerts_by(struct alert_engine *engine, struct engine_time now, wall_ms at);
 
 /* ---- alerts.c ---- */
+
+/* Passes at most DISPATCH_ALERTS_MAX alerts to the dispatcher, and saves and reports the
+ * changes. */
+void engine_apply_alerts(struct alert_engine *engine, struct engine_time now,
+                         struct dispatch_alert *alerts, size_t n, enum alert_origin origin);
 
 /* Stores and journals the alerts of a request, and sets its over_budget. The caller responds. */
 void engine_store_alerts(struct alert_engine *engine, struct engine_time now,
@@ -289,25 +338,26 @@ void engine_heartbeats_update_gauges(struct alert_engine *engine, struct engine_
 
 /* ---- journal_writer.c ---- */
 
-void engine_request_list_push(struct engine_request_list *list, struct engine_request *request);
 struct engine_request *engine_request_list_pop(struct engine_request_list *list);
 
 /* Buffers the record of a change that has already been applied. If the buffer is full, or the
  * volume has no room for alerts, the record is dropped and a later snapshot covers it. */
 void engine_journal_append(struct alert_engine *engine, enum journal_type type, struct str record);
 
+/* Buffers the record of a silence request. The request completes after the sync, or at once if the
+ * disk is unusable. */
+void engine_journal_silence(struct alert_engine *engine, struct engine_request *request,
+                            struct str record);
+
 /* Encodes an ALERT_RECORD_SAVED record. The result points into the engine's scratch buffer. */
 struct str engine_saved_record(struct alert_engine *engine, struct engine_time now);
 
-/* Queues the request until the record with its ticket is written. Posted alerts wait for the most
- * recent record. */
+/* Queues the request until the most recent record is written. */
 void engine_await_write(struct alert_engine *engine, struct engine_request *request);
 
 /* Returns the start time of the oldest outstanding write or sync, or MONO_NEVER. */
 mono_ms engine_oldest_job_time(const struct alert_engine *engine);
 
-/* Enters or stays in the failing state after a write of the given size has failed. */
-void engine_disk_failed(struct alert_engine *engine, const struct err *why, size_t bytes);
 /* Hands the job of this kind to the disk thread. It must not be outstanding. */
 void engine_post_job(struct alert_engine *engine, struct engine_time now,
                      enum engine_job_kind kind);
@@ -317,26 +367,29 @@ mono_ms engine_disk_deadline(const struct alert_engine *engine);
 
 /* ---- completion.c ---- */
 
-/* Detects a stalled write or sync, and times out requests that have waited too long. */
+/* Detects a stalled write or sync, and completes the requests that have waited too long. */
 void engine_check_stall(struct alert_engine *engine, struct engine_time now);
 
 /* ---- silences.c ---- */
 
-/* Validates a silence request and proposes its records to the journal. */
-void engine_plan_silence(struct alert_engine *engine, struct engine_time now,
-                         struct engine_request *request);
+/* Validates, applies, broadcasts and journals a silence request. */
+void engine_change_silence(struct alert_engine *engine, struct engine_time now,
+                           struct engine_request *request);
 
-/* Applies, broadcasts and acknowledges a silence request whose records are synced. */
-void engine_commit_silence(struct alert_engine *engine, struct engine_request *request);
+/* ---- attach.c ---- */
 
-/* Fails a silence request and discards its planned changes. */
-void engine_reject(struct alert_engine *engine, struct engine_request *request, enum err_code code,
-                   const char *why);
-
-/* Plans again the requests that waited for another request on the same silence. */
-void engine_plan_blocked(struct alert_engine *engine, struct engine_time now);
+/* Starts an attempt to lock and read the directory, or merges a slice. Call it only when due. */
+void engine_attach_step(struct alert_engine *engine, struct engine_time now);
+mono_ms engine_attach_deadline(const struct alert_engine *engine);
+void engine_attach_job_done(struct alert_engine *engine, struct engine_time now,
+                            const struct engine_job *job);
 
 /* ---- merge.c ---- */
+
+/* Merges and journals one slice of checked records, and returns the remaining bytes. */
+struct str engine_merge_slice(struct alert_engine *engine, struct engine_time now,
+                              const struct replicated_state *replicated, struct str bytes,
+                              bool *changed);
 
 void engine_merge_step(struct alert_engine *engine, struct engine_time now);
 void engine_merge_queue_free(struct alert_engine *engine);

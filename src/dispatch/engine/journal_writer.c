@@ -2,32 +2,29 @@
  * handles the results. The code maintains these invariants:
  *
  * - D1: A request that changed state completes after the batch with its records has been written,
- *   and for silences also synced. If the disk fails or stalls, posted alerts succeed anyway, and
- *   silence requests fail and have their records cancelled, unless those reached the journal's
- *   reserve.
+ *   and for silences also synced. If the disk is unusable, it succeeds without that.
  * - D2: At most one batch is outstanding. A batch that no request waits for starts at least
  *   GATHER_MS after the previous one. A batch with a silence request is synced at once, and other
  *   data every ENGINE_SYNC_INTERVAL_MS.
  * - D3: A disk failure is logged once when it begins and once when it ends. Meanwhile the buffer is
- *   limited, and a test write of the size that failed runs every ENGINE_SYNC_INTERVAL_MS. When that
- *   succeeds, a snapshot covers the records that were dropped or that earlier segments may have
- *   lost. */
+ *   limited, and an attached engine retries a write of the size that failed every
+ *   ENGINE_SYNC_INTERVAL_MS. When that succeeds, a snapshot covers the records that were dropped or
+ *   that earlier segments may have lost. */
 #include "dispatch/engine/engine_int.h"
 
 #include "alert/record.h"
 #include "base/dropped.h"
-#include "base/minmax.h"
 
 static const int64_t SAVED_INTERVAL_MS = 15000, PROBE_INTERVAL_MS = 10000,
                      MEASURE_INTERVAL_MS = 1000;
 
 /* A batch waits for more silence requests only if the previous one completed this many. */
 static const size_t GATHER_MIN = 4;
-static const size_t TEST_WRITE_BYTES_MAX = 65536, FAILURE_BUFFER_BYTES_MAX = 8 << 20;
+static const size_t FAILURE_BUFFER_BYTES_MAX = 8 << 20;
 
 /* ---- Waiting requests ---- */
 
-void engine_request_list_push(struct engine_request_list *list, struct engine_request *request)
+static void request_list_push(struct engine_request_list *list, struct engine_request *request)
 {
     ASSERT(!*list->last);
     request->next = NULL;
@@ -52,18 +49,37 @@ struct engine_request *engine_request_list_pop(struct engine_request_list *list)
 
 void engine_await_write(struct alert_engine *engine, struct engine_request *request)
 {
-    if (request->kind == ENGINE_PUT_ALERTS)
-        request->ticket = journal_last_ticket(engine->journal);
-
-    /* The list is ordered by ticket. */
-    ASSERT(request->ticket == journal_last_ticket(engine->journal));
+    request->ticket = journal_last_ticket(engine->journal);
 
     /* A future batch will complete the request (D1). */
-    ASSERT(engine->disk.latency != DISK_TIMED_OUT && journal_buffered_bytes(engine->journal) > 0);
-    engine_request_list_push(&engine->writer.waiting, request);
+    ASSERT(!engine_disk_is_unusable(engine) && journal_buffered_bytes(engine->journal) > 0);
+    request_list_push(&engine->writer.waiting, request);
 }
 
 /* ---- Writing ---- */
+
+static void drop_record(struct alert_engine *engine)
+{
+    dropped_count(DROPPED_JOURNAL_RECORD);
+    engine->disk.records_dropped = engine->disk.needs_snapshot = true;
+}
+
+/* Buffers a record, or drops it and returns false if the journal's own limit is reached. */
+static bool buffer_record(struct alert_engine *engine, enum journal_type type, struct str record)
+{
+    struct err err = { 0 };
+    if (journal_append(engine->journal, (uint8_t)type, record, /*ticket=*/NULL, &err))
+        return true;
+
+    /* A full buffer is logged only for the first record that it drops. */
+    if (!engine->disk.records_dropped)
+        ENGINE_LOG(engine, LOG_ERROR,
+                   "Journal buffer is full, changes that are not on disk will be lost if the "
+                   "process exits",
+                   LOG_ERR(&err));
+    drop_record(engine);
+    return false;
+}
 
 void engine_journal_append(struct alert_engine *engine, enum journal_type type, struct str record)
 {
@@ -72,34 +88,38 @@ void engine_journal_append(struct alert_engine *engine, enum journal_type type, 
     if (is_about_alerts && !engine_space_admit_record(engine, record.n))
         return;
 
-    struct err err = { 0 };
     size_t limit = engine->options.failure_buffer_bytes_max
                        ? engine->options.failure_buffer_bytes_max
                        : FAILURE_BUFFER_BYTES_MAX;
-    if ((engine->disk.failing || engine->disk.latency != DISK_RESPONSIVE) &&
-        journal_buffered_bytes(engine->journal) + record.n > limit) {
-        dropped_count(DROPPED_JOURNAL_RECORD);
-        engine->disk.records_dropped = true;
-        return;
-    }
+    if ((engine->disk.fault != DISK_OK || engine->disk.latency != DISK_RESPONSIVE) &&
+        journal_buffered_bytes(engine->journal) + record.n > limit)
+        drop_record(engine);
+    else
+        buffer_record(engine, type, record);
+}
 
-    if (journal_append(engine->journal, (uint8_t)type, record, /*ticket=*/NULL, &err))
-        return;
+void engine_journal_silence(struct alert_engine *engine, struct engine_request *request,
+                            struct str record)
+{
+    /* A slow or full disk can still store a silence, so the failure buffer does not limit it. */
+    bool waits = false;
+    if (engine_disk_is_unusable(engine))
+        engine_journal_append(engine, JOURNAL_SILENCE, record);
+    else
+        waits = buffer_record(engine, JOURNAL_SILENCE, record);
 
-    /* A full buffer is logged only for the first record that it drops. */
-    dropped_count(DROPPED_JOURNAL_RECORD);
-    if (engine->disk.records_dropped)
-        return;
-    engine->disk.records_dropped = true;
-    ENGINE_LOG(
-        engine, LOG_ERROR,
-        "Journal buffer is full, changes that are not on disk will be lost if the process exits",
-        LOG_ERR(&err));
+    engine->writer.sync_ticket = journal_last_ticket(engine->journal);
+    if (waits)
+        engine_await_write(engine, request);
+    else
+        engine_respond_from_memory(engine, request);
 }
 
 void engine_post_job(struct alert_engine *engine, struct engine_time now, enum engine_job_kind kind)
 {
     ASSERT(!engine->disk.outstanding[kind]); /* D2 */
+    if (kind == ENGINE_JOB_WRITE || kind == ENGINE_JOB_SYNC)
+        ASSERT(engine->attach.state == DIRECTORY_ATTACHED); /* See A1 in attach.c. */
     engine->disk.outstanding[kind] = true;
     engine->disk.posted_at[kind] = now.mono;
 
@@ -113,6 +133,12 @@ void engine_post_job(struct alert_engine *engine, struct engine_time now, enum e
     engine_add_effect(engine, ENGINE_EFFECT_DISK_JOB)->job = job;
 }
 
+/* Returns true if a record of a silence request or a test write has yet to be written. */
+static bool needs_synced_batch(const struct alert_engine *engine)
+{
+    return engine->writer.sync_ticket > engine->writer.written_ticket;
+}
+
 static void write_batch(struct alert_engine *engine, struct engine_time now)
 {
     struct engine_job *job = &engine->disk.jobs[ENGINE_JOB_WRITE];
@@ -120,10 +146,7 @@ static void write_batch(struct alert_engine *engine, struct engine_time now)
         !journal_next_batch(engine->journal, &job->batch))
         return;
 
-    /* Only a batch with proposed records, which are silences and test writes, is synced. They
-     * follow the appended records. */
-    job->sync = job->batch.bytes.n > job->batch.appended_bytes;
-    engine->writer.has_silence = false;
+    job->sync = needs_synced_batch(engine);
     engine_post_job(engine, now, ENGINE_JOB_WRITE);
 }
 
@@ -136,7 +159,7 @@ static void write_batch(struct alert_engine *engine, struct engine_time now)
 static bool should_delay_batch(const struct alert_engine *engine, struct engine_time now)
 {
     bool expects_more = engine->writer.waiting.n == 0;
-    if (engine->writer.has_silence)
+    if (needs_synced_batch(engine))
         expects_more = engine->writer.gather_count >= GATHER_MIN &&
                        engine->writer.waiting.n < engine->writer.gather_count;
     return expects_more && mono_before(now.mono, engine->writer.gather_until);
@@ -154,7 +177,7 @@ static bool needs_sync_job(const struct alert_engine *engine)
 static void arm_sync(struct alert_engine *engine, struct engine_time now)
 {
     mono_ms at = MONO_NEVER, soon = mono_add(now.mono, ENGINE_SYNC_INTERVAL_MS);
-    if (needs_sync_job(engine) || engine->disk.failing)
+    if (needs_sync_job(engine) || engine->disk.fault != DISK_OK)
         at = soon;
     else if (alert_store_count(engine->alerts))
         at = mono_max(soon, mono_add(engine->writer.saved_at, SAVED_INTERVAL_MS));
@@ -163,6 +186,7 @@ static void arm_sync(struct alert_engine *engine, struct engine_time now)
 
 void alert_engine_flush(struct alert_engine *engine, struct engine_time now)
 {
+    engine_publish_disk_state(engine, now);
     arm_sync(engine, now);
     engine->writer.gathering = !engine->disk.outstanding[ENGINE_JOB_WRITE] &&
                                journal_buffered_bytes(engine->journal) &&
@@ -170,7 +194,7 @@ void alert_engine_flush(struct alert_engine *engine, struct engine_time now)
 
     /* While the disk is failing, records that no request waits for are written with the next test
      * write. */
-    if (!engine->writer.gathering && (!engine->disk.failing || engine->writer.waiting.n))
+    if (!engine->writer.gathering && (engine->disk.fault == DISK_OK || engine->writer.waiting.n))
         write_batch(engine, now);
 }
 
@@ -181,75 +205,39 @@ struct str engine_saved_record(struct alert_engine *engine, struct engine_time n
     return buf_view(&engine->scratch);
 }
 
-/* Starts a test write of the given size. */
+/* Writes and syncs the buffered records, with padding if they have less than the given size. */
 static void start_test_write(struct alert_engine *engine, struct engine_time now, size_t bytes)
 {
-    ASSERT(!engine->disk.outstanding[ENGINE_JOB_WRITE] &&
-           bytes <= TEST_WRITE_BYTES_MAX); /* D2, D3 */
-    struct err full;
-    buf_reset(&engine->scratch);
-    buf_fill(&engine->scratch, 0, bytes);
-
-    /* If the buffer of a failing disk has no room for the padding, its records serve as the
-     * test. */
-    if (journal_propose(engine->journal, JOURNAL_TEST_WRITE, buf_view(&engine->scratch),
-                        /*ticket=*/NULL, &full) ||
-        engine->disk.failing)
-        write_batch(engine, now);
+    ASSERT(!engine->disk.outstanding[ENGINE_JOB_WRITE] && bytes > 0); /* D2, D3 */
+    const size_t buffered_bytes = journal_buffered_bytes(engine->journal);
+    if (buffered_bytes < bytes) {
+        buf_reset(&engine->scratch);
+        buf_fill(&engine->scratch, 0, bytes - buffered_bytes);
+        buffer_record(engine, JOURNAL_TEST_WRITE, buf_view(&engine->scratch));
+    }
+    engine->writer.sync_ticket = journal_last_ticket(engine->journal);
+    write_batch(engine, now);
 }
 
 void alert_engine_probe_disk(struct alert_engine *engine, struct engine_time now)
 {
     bool idle = !mono_before(now.mono, mono_add(engine->writer.written_at, PROBE_INTERVAL_MS));
-    if (idle && !engine->disk.failing && !engine->disk.outstanding[ENGINE_JOB_WRITE])
+    if (idle && engine->disk.fault == DISK_OK && !engine->disk.outstanding[ENGINE_JOB_WRITE])
         start_test_write(engine, now, /*bytes=*/1);
 }
 
-/* ---- Disk failures ---- */
+/* ---- Timers ---- */
 
 mono_ms engine_oldest_job_time(const struct alert_engine *engine)
 {
     mono_ms since = MONO_NEVER;
 
-    /* Snapshots are excluded because they may legitimately take long. */
+    /* The other jobs are excluded because they may legitimately take long. */
     for (size_t i = 0; i < ENGINE_JOB_SNAPSHOT; i++)
         if (engine->disk.outstanding[i])
             since = mono_min(since, engine->disk.posted_at[i]);
     return since;
 }
-
-static const char *failure_message(const struct alert_engine *engine, const struct err *why)
-{
-    if (engine->disk.is_memory_only)
-        return "Storage path is not writable; silences and acknowledgements are kept in memory, "
-               "and are lost if all replicas stop";
-    if (why->code == ERR_LIMIT && engine->options.reserve_bytes)
-        return "Disk is full; alerts are kept in memory, silences use reserved space";
-    return "Writing the journal failed; alerts are kept in memory, silences are rejected";
-}
-
-void engine_disk_failed(struct alert_engine *engine, const struct err *why, size_t bytes)
-{
-    bool was_failing = engine->disk.failing;
-    engine->disk.failing = true;
-    ASSERT(bytes > 0); /* A test write must not be empty (D3). */
-    engine->disk.test_write_bytes = min_size(bytes, TEST_WRITE_BYTES_MAX);
-
-    buf_reset(&engine->disk.error);
-    buf_printf(&engine->disk.error, "%s: %s",
-               engine->disk.is_memory_only ? "keeps silences only in memory"
-                                           : "writing to disk failed",
-               why->text);
-
-    /* A cancelled write means that the disk stalled, which is already logged. Test it again at
-     * once. */
-    if (why->code == ERR_CANCELLED)
-        engine->writer.sync_at = (mono_ms){ 0 };
-    else if (!was_failing)
-        ENGINE_LOG(engine, LOG_ERROR, failure_message(engine, why), LOG_ERR(why));
-}
-
-/* ---- Timers ---- */
 
 void engine_disk_step(struct alert_engine *engine, struct engine_time now)
 {
@@ -264,9 +252,11 @@ void engine_disk_step(struct alert_engine *engine, struct engine_time now)
             engine_journal_append(engine, JOURNAL_ALERT, engine_saved_record(engine, now));
     }
 
-    if (engine->disk.failing && !engine->disk.outstanding[ENGINE_JOB_WRITE])
+    if (engine->attach.state != DIRECTORY_ATTACHED)
+        return;
+    if (engine->disk.fault != DISK_OK && !engine->disk.outstanding[ENGINE_JOB_WRITE])
         start_test_write(engine, now, engine->disk.test_write_bytes);
-    if (needs_sync_job(engine) && !engine->disk.failing &&
+    if (needs_sync_job(engine) && engine->disk.fault == DISK_OK &&
         !engine->disk.outstanding[ENGINE_JOB_SYNC]) {
         engine->writer.unsynced = false;
         engine_post_job(engine, now, ENGINE_JOB_SYNC);

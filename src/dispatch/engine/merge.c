@@ -1,8 +1,7 @@
 /* Merges state that was received from peers.
  *
- * A peer's records are already durable on that peer, so they apply immediately and are journaled
- * afterwards. Silences and notification log entries are merged SLICE_RECORDS at a time and relayed
- * if they changed anything.
+ * A peer's records apply immediately and are journaled afterwards. Silences and notification log
+ * entries are merged SLICE_RECORDS at a time and relayed if they changed anything.
  *
  * Invariant P1: a message larger than MERGE_BYTES_MAX is queued, and so is whatever remains of a
  * smaller one after its first slice. Each step merges one slice of the oldest entry. */
@@ -26,10 +25,7 @@ static void record_changed(void *arg, struct str record)
     engine_journal_append(context->engine, context->type, record);
 }
 
-/* Merges one slice and returns the remaining bytes. The dispatcher starts to match silences at
- * once. Log entries are too frequent for that, and only make its deadline due if a delivery
- * waits. */
-static struct str merge_slice(struct alert_engine *engine, struct engine_time now,
+struct str engine_merge_slice(struct alert_engine *engine, struct engine_time now,
                               const struct replicated_state *replicated, struct str bytes,
                               bool *changed)
 {
@@ -39,8 +35,10 @@ static struct str merge_slice(struct alert_engine *engine, struct engine_time no
     size_t consumed = replicated->merge(replicated->state, now.wall, bytes, SLICE_RECORDS,
                                         record_changed, &context);
     ASSERT(consumed > 0 && consumed <= bytes.n);
-
     *changed = context.changed;
+
+    /* The dispatcher starts to match silences at once. Log entries are too frequent for that, and
+     * only make its deadline due if a delivery waits. */
     if (context.type == JOURNAL_SILENCE)
         engine_run_dispatcher(engine, now, /*event=*/NULL);
     return str_from(bytes, consumed);
@@ -74,8 +72,9 @@ void engine_merge_step(struct alert_engine *engine, struct engine_time now)
         return;
     ASSERT(entry->merged_bytes < entry->bytes.n); /* P1 */
 
-    struct str rest = merge_slice(engine, now, entry->replica,
-                                  str_from(buf_view(&entry->bytes), entry->merged_bytes), &changed);
+    struct str rest =
+        engine_merge_slice(engine, now, entry->replica,
+                           str_from(buf_view(&entry->bytes), entry->merged_bytes), &changed);
     entry->merged_bytes = entry->bytes.n - rest.n;
     if (rest.n)
         return;
@@ -105,8 +104,9 @@ static void receive_records(struct alert_engine *engine, struct engine_time now,
     }
 
     bool changed = false;
-    struct str rest =
-        bytes->n ? merge_slice(engine, now, replicated, buf_view(bytes), &changed) : STR_EMPTY;
+    struct str rest = bytes->n
+                          ? engine_merge_slice(engine, now, replicated, buf_view(bytes), &changed)
+                          : STR_EMPTY;
     if (rest.n) { /* Even a small message can hold more records than one slice. */
         struct merge_entry later = { .replica = replicated };
         buf_str(&later.bytes, rest);

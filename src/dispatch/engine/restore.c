@@ -1,10 +1,8 @@
-/* Restores the engine's state at startup. The code locks the storage directory, loads the
- * snapshots, replays the journal over them, and writes a first record to check that the disk is
- * writable.
+/* Restores the engine's state at startup. The code loads the snapshots, replays the journal over
+ * them, and writes a first record to check that the disk is writable.
  *
- * - R1: The lock is held on the open file `tocsin.lock`. Its content identifies the owner to a
- *   second process. The directory itself is locked too, because it may be impossible to create
- *   that file.
+ * - R1: That requires the lock. Without it, or after a read error, the engine loads only the
+ *   silences and the notification log, and attach.c completes the work later.
  * - R2: `silences` and `nflog` use Alertmanager's format, which has no checksum, so their checksums
  *   are stored in `alerts`. A file that does not match may be corrupt, but it may also come from
  *   Alertmanager or from a backup. It is therefore loaded, and each record is marked unverified, so
@@ -23,8 +21,6 @@
 #include "alert/record.h"
 #include "base/wire/crc.h"
 #include "base/wire/varint.h"
-
-static const size_t SNAPSHOT_BYTES_MAX = (size_t)4 << 30, OWNER_BYTES_MAX = 256;
 
 /* An alert is not restored if it had ended this long before the previous process stopped. */
 static const int64_t LONG_EXPIRED_MS = 60 * 60 * 1000;
@@ -129,41 +125,22 @@ static void bad_silence(void *arg, struct str id, const struct err *why)
                LOG_STR("component", STR("silences")), LOG_STR("silence_id", id), LOG_ERR(why));
 }
 
-static bool file_equals(struct fs *fs, struct str path, struct str bytes)
+/* Copies a file of a newer format version and reports it (R4). */
+static void preserve_newer(struct alert_engine *engine, struct str path, unsigned version)
 {
-    struct buf stored = { 0 };
-    const bool equal = fs_read_file(fs, path, bytes.n, &stored, &(struct err){ 0 }) &&
-                       str_eq(buf_view(&stored), bytes);
-    buf_deinit(&stored);
-    return equal;
-}
-
-/* Copies a file of a newer format version and reports it (R4). An identical copy is reused, so that
- * a server that restarts repeatedly does not fill the disk. */
-static void preserve_newer(struct alert_engine *engine, struct str path, struct str bytes,
-                           unsigned version)
-{
-    struct str copy = arena_printf(&engine->paths, "%.*s.newer", STR_ARG(path));
-    for (unsigned n = 2; fs_exists(engine->fs, copy) && !file_equals(engine->fs, copy, bytes); n++)
-        copy = arena_printf(&engine->paths, "%.*s.newer.%u", STR_ARG(path), n);
-
-    struct err err = { 0 };
-    if (!fs_exists(engine->fs, copy) && !fs_replace_file(engine->fs, copy, bytes, &err))
-        copy = arena_printf(&engine->paths, "nowhere: %.*s", STR_ARG(err_text(&err)));
-    ENGINE_LOG(engine, LOG_WARN,
-               "File was written by a newer version of tocsin; its alerts were not loaded, and "
-               "senders will re-send those that are firing",
-               LOG_STR("file", path), LOG_INT("format_version", version),
+    const struct str copy = directory_keep_newer(engine->fs, &engine->paths, path);
+    ENGINE_LOG(engine, LOG_WARN, NEWER_FILE_MESSAGE, LOG_STR("file", path),
+               LOG_INT("format_version", version),
                LOG_INT("supported_version", ALERT_FORMAT_VERSION), LOG_STR("kept", copy));
 }
 
-static void begin_segment(void *arg, struct str path, struct str bytes, unsigned version)
+static void begin_segment(void *arg, struct str path, unsigned version)
 {
     struct restoring *restore = arg;
     const bool is_newer = version > ALERT_FORMAT_VERSION;
     restore->skips_alerts = is_newer || restore->engine->options.discards_stored_alerts;
     if (is_newer)
-        preserve_newer(restore->engine, path, bytes, version);
+        preserve_newer(restore->engine, path, version);
 }
 
 /* Applies one journal record. Its checksum is valid, so a record that fails to load was probably
@@ -204,7 +181,7 @@ static bool replay(void *arg, uint8_t type, struct str payload, struct err *err)
 
 static bool read_optional(struct fs *fs, struct str path, struct buf *out, struct err *err)
 {
-    return !fs_exists(fs, path) || fs_read_file(fs, path, SNAPSHOT_BYTES_MAX, out, err);
+    return fs_read_file(fs, path, SNAPSHOT_BYTES_MAX, out, err) || err->code == ERR_NOT_FOUND;
 }
 
 static void restore_alerts_file(struct restoring *restore, struct str path, struct str file)
@@ -212,7 +189,7 @@ static void restore_alerts_file(struct restoring *restore, struct str path, stru
     struct str records, record;
     struct err err = { 0 };
     if (alert_snapshot_version(file) > ALERT_FORMAT_VERSION) {
-        preserve_newer(restore->engine, path, file, alert_snapshot_version(file));
+        preserve_newer(restore->engine, path, alert_snapshot_version(file));
         return;
     }
     if (!alert_snapshot_open(file, &records, &err)) {
@@ -290,15 +267,10 @@ static bool restore_file(struct alert_engine *engine, enum engine_file_kind whic
     bool ok = read_optional(engine->fs, path, &file, err);
     if (ok && !load(engine, buf_view(&file), &load_err)) {
         size_t loaded = load_valid_records(engine, buf_view(&file), load);
-        struct str copy = arena_printf(&engine->paths, "%.*s.damaged", STR_ARG(path));
-        struct err copy_err = { 0 };
-        if (!fs_replace_file(engine->fs, copy, buf_view(&file), &copy_err))
-            copy = arena_printf(&engine->paths, "nowhere: %.*s", STR_ARG(err_text(&copy_err)));
-        ENGINE_LOG(engine, LOG_ERROR,
-                   "Snapshot is corrupt; valid records were loaded and the rest will be restored "
-                   "from peers",
-                   LOG_CSTR("snapshot", name), LOG_INT("records", loaded), LOG_STR("kept", copy),
-                   LOG_ERR(&load_err));
+        const struct str copy =
+            directory_keep_damaged(engine->fs, &engine->paths, path, buf_view(&file));
+        ENGINE_LOG(engine, LOG_ERROR, DAMAGED_FILE_MESSAGE, LOG_CSTR("snapshot", name),
+                   LOG_INT("records", loaded), LOG_STR("kept", copy), LOG_ERR(&load_err));
     }
 
     *sum = crc32c(0, file.p, file.n);
@@ -359,89 +331,11 @@ static bool read_snapshots(struct restoring *restore, struct err *err)
 
 /* ---- Storage directory ---- */
 
-/* Sets an error that names the process holding the lock, and returns false. */
-static bool report_in_use(struct alert_engine *engine, struct str dir, struct str path,
-                          struct err *err)
-{
-    struct buf owner = { 0 };
-    struct err unread;
-    if (!fs_read_file(engine->fs, path, OWNER_BYTES_MAX, &owner, &unread) || owner.n == 0)
-        buf_c(&owner, "another process");
-    err_set(err, ERR_CONFLICT,
-            "storage path \"%.*s\" is in use by %.*s; each process needs one of its own",
-            STR_ARG(dir), STR_ARG(str_trim_set(buf_view(&owner), STR("\n"))));
-    buf_deinit(&owner);
-    return false;
-}
-
-/* Syncs the parent directories of dir, because a power failure could otherwise lose its entry and
- * all of its content. It stops at the first parent that cannot be synced, which tocsin cannot have
- * created. */
-static void sync_parent_dirs(struct fs *fs, struct str dir)
-{
-    struct err ignored;
-    while (dir.n && dir.p[dir.n - 1] == '/')
-        dir.n--;
-    while (dir.n && fs->sync_dir(fs, fs_dir_of(dir), &ignored)) {
-        size_t slash = str_rfind_byte(dir, '/');
-        dir = slash == STR_NPOS ? STR_EMPTY : str_sub(dir, 0, slash);
-    }
-}
-
-static bool lock_directory(struct alert_engine *engine, struct str dir, struct str owner,
-                           struct err *err)
-{
-    struct fs *fs = engine->fs;
-    struct str path = arena_printf(&engine->paths, "%.*s/tocsin.lock", STR_ARG(dir));
-    struct err why = { 0 }, read_err = { 0 };
-
-    if (!fs_mkdir_all(fs, dir, err))
-        return err_wrap(err, "storage path \"%.*s\" cannot be written", STR_ARG(dir));
-    sync_parent_dirs(fs, dir);
-
-    /* Some file systems, such as NFS, lock only files. */
-    if (fs->open(fs, dir, FS_READ, &engine->dir_lock, &why) &&
-        !fs->lock(fs, engine->dir_lock, &why) && why.code == ERR_CONFLICT)
-        return report_in_use(engine, dir, path, err);
-
-    /* A lock file that another user created, for example root, can still be locked if it is opened
-     * read-only. begin_journal() reports a directory in which no file can be created. */
-    if (!fs->open(fs, path, FS_READ | FS_WRITE | FS_CREATE, &engine->lock, &why) &&
-        !fs->open(fs, path, FS_READ, &engine->lock, &read_err)) {
-        engine->lock = NULL;
-        if (read_err.code == ERR_NOT_FOUND)
-            return true;
-        *err = why;
-        return err_wrap(err, "storage path \"%.*s\" cannot be written", STR_ARG(dir));
-    }
-
-    if (!fs->lock(fs, engine->lock, &why)) {
-        if (why.code == ERR_CONFLICT)
-            return report_in_use(engine, dir, path, err);
-        ENGINE_LOG(engine, LOG_WARN,
-                   "File system does not support locks, the storage path is not protected from a "
-                   "second process",
-                   LOG_ERR(&why));
-    }
-
-    /* The lock holds even if a full disk prevents writing the owner's name. */
-    struct err write_err;
-    if (!fs->truncate(fs, engine->lock, 0, &write_err) ||
-        !fs->write(fs, engine->lock, 0, owner.p, owner.n, &write_err))
-        ASSERT(write_err.code != ERR_NONE);
-    return true;
-}
-
 /* Frees the space of an interrupted snapshot and of excess history, and sets the budget. */
-static void open_volume(struct alert_engine *engine, struct str dir)
+static void open_volume(struct alert_engine *engine)
 {
-    struct engine_job *job = &engine->disk.jobs[ENGINE_JOB_SNAPSHOT];
-    engine->volume = (struct volume){ .fs = engine->fs,
-                                      .dir = arena_str(&engine->paths, dir),
-                                      .reserve_bytes = engine->options.reserve_bytes,
-                                      .measure_free = engine->options.measure_free };
-    job->temp_path = arena_printf(&engine->paths, "%.*s/alerts.tmp", STR_ARG(dir));
-    engine_job_discard_pieces(job);
+    directory_sync_parents(engine->fs, engine->volume.dir);
+    engine_job_discard_pieces(&engine->disk.jobs[ENGINE_JOB_SNAPSHOT]);
 
     struct volume_usage usage;
     if (!volume_measure_and_trim(&engine->volume, /*next_state_bytes=*/0, &usage))
@@ -471,13 +365,8 @@ static void begin_journal(struct alert_engine *engine, struct engine_time now)
     engine_journal_append(engine, JOURNAL_ALERT, engine_saved_record(engine, now));
     if (engine->space.storage != ALERTS_STORED)
         engine_journal_append(engine, JOURNAL_TEST_WRITE, STR_EMPTY);
-    if (write_buffered(engine, /*sync=*/true, &write_err))
-        return;
-
-    /* A full disk has the reserve for silences. */
-    engine->disk.is_memory_only = write_err.code != ERR_LIMIT;
-    gauge_set(&engine->stats.memory_only, engine->disk.is_memory_only);
-    engine_disk_failed(engine, &write_err, /*bytes=*/1);
+    if (!write_buffered(engine, /*sync=*/true, &write_err))
+        engine_write_failed(engine, now, &write_err, /*batch=*/NULL);
 }
 
 static void log_restored(struct alert_engine *engine, const struct journal_stats *stats)
@@ -490,34 +379,75 @@ static void log_restored(struct alert_engine *engine, const struct journal_stats
                    LOG_INT("alerts", alert_store_count(engine->alerts)));
 }
 
-bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str dir, struct str owner,
-                       struct engine_time now, struct err *err)
+/* Sets up the paths and the journal without any I/O. */
+static void init_storage(struct alert_engine *engine, struct storage_lock *lock)
 {
     static const char *const names[ENGINE_FILES] = { [ENGINE_FILE_SILENCES] = "silences",
                                                      [ENGINE_FILE_NFLOG] = "nflog",
                                                      [ENGINE_FILE_ALERTS] = "alerts" };
-    struct restoring restore = { .engine = engine, .alive = WIRE_TIME_ZERO, .now = now.wall };
     const struct journal_options options = { .reserve_bytes = engine->options.reserve_bytes,
                                              .reserve_type = JOURNAL_SILENCE,
                                              .version = ALERT_FORMAT_VERSION,
                                              .begin_segment = begin_segment };
-    struct journal_stats stats = { 0 };
-    ASSERT(!engine->fs &&
-           !engine->disk.failing); /* The engine is opened once, before the first event. */
+    const struct str dir = buf_view(&lock->dir);
+    engine->fs = lock->fs;
+    engine->journal = journal_new(lock->fs, dir, &options);
+    engine->volume = (struct volume){ .fs = lock->fs,
+                                      .dir = dir,
+                                      .reserve_bytes = engine->options.reserve_bytes,
+                                      .measure_free = engine->options.measure_free };
 
-    engine->fs = fs;
+    struct directory_reader *reader = &engine->attach.reader;
+    const size_t alerts_bytes = engine->options.alerts.bytes_max;
+    *reader =
+        (struct directory_reader){ .lock = lock,
+                                   .journal = engine->journal,
+                                   .replicated = engine->replicated,
+                                   .alerts_bytes_max = alerts_bytes ? alerts_bytes / 4 : SIZE_MAX };
+    if (engine->options.discards_stored_alerts)
+        reader->alerts_bytes_max = 0;
+    engine->disk.jobs[ENGINE_JOB_ATTACH].reader = reader;
+
+    struct engine_job *snapshot = &engine->disk.jobs[ENGINE_JOB_SNAPSHOT];
+    snapshot->temp_path = reader->temp_path =
+        arena_printf(&engine->paths, "%.*s/alerts.tmp", STR_ARG(dir));
     for (size_t i = 0; i < ENGINE_FILES; i++)
-        engine->disk.jobs[ENGINE_JOB_SNAPSHOT].files[i].path =
+        snapshot->files[i].path = reader->paths[i] =
             arena_printf(&engine->paths, "%.*s/%s", STR_ARG(dir), names[i]);
+}
+
+/* Loads what an Alertmanager would have, and changes no file (R1). */
+static void load_read_only(struct alert_engine *engine)
+{
+    struct directory_reader *reader = &engine->attach.reader;
+    struct err err = { 0 };
+    directory_read_unlocked(reader);
+    const bool ok = load_silences(engine, buf_view(&reader->records[REPLICATED_SILENCES]), &err) &&
+                    load_nflog(engine, buf_view(&reader->records[REPLICATED_NFLOG]), &err);
+    ASSERT(ok); /* The reader has checked the records. */
+    directory_reader_reset(reader);
+}
+
+void alert_engine_open(struct alert_engine *engine, struct storage_lock *lock,
+                       const struct err *lock_error, struct engine_time now)
+{
+    struct restoring restore = { .engine = engine, .alive = WIRE_TIME_ZERO, .now = now.wall };
+    struct journal_stats stats = { 0 };
+    struct err read_error = { 0 };
+    ASSERT(!engine->fs); /* The engine is opened once, before the first event. */
+    init_storage(engine, lock);
 
     arena_init(&restore.arena, ARENA_NO_LIMIT);
-    bool ok = lock_directory(engine, dir, owner, err) && read_snapshots(&restore, err) &&
-              journal_open(&engine->journal, fs, dir, &options, replay, &restore, &stats, err);
+    const bool is_restored = !lock_error && read_snapshots(&restore, &read_error) &&
+                             journal_open(engine->journal, replay, &restore, &stats, &read_error);
     arena_deinit(&restore.arena);
-    if (!ok)
-        return false;
-
-    open_volume(engine, dir);
+    if (is_restored) {
+        engine_set_attached(engine);
+        open_volume(engine);
+    } else {
+        load_read_only(engine);
+        engine_detach(engine, now, lock_error ? lock_error : &read_error);
+    }
 
     /* A snapshot removes the discarded alerts from the disk. */
     if (engine->options.discards_stored_alerts)
@@ -530,10 +460,10 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
     /* Journal the alerts that the downtime has made stale before begin_journal() records the
      * current time. After another crash, the downtime could no longer be derived from that time. */
     engine_scan_alerts(engine, now);
-    for (bool is_writable = true; engine->saving.scan_cursor;) {
+    for (bool is_writable = is_restored; engine->saving.scan_cursor;) {
         is_writable = is_writable && write_buffered(engine, /*sync=*/false, &(struct err){ 0 });
         engine_scan_alerts(engine, now);
     }
-    begin_journal(engine, now);
-    return true;
+    if (is_restored)
+        begin_journal(engine, now);
 }

@@ -5,8 +5,7 @@
  * - S1: At most one snapshot is in progress, and each step does at most one slice of work.
  * - S2: The journal is rotated before encoding starts, so changes made during the snapshot are in
  *   the segments that remain.
- * - S3: A silence that was proposed before the rotation reaches the store only after it is written,
- *   so encoding waits for it.
+ * - S3: While the engine is not attached, maintenance ends after the garbage collection.
  * - S4: Only one piece of the alerts is in memory. Encoding pauses while the disk thread writes it.
  *   The silences and the notification log are written before the first piece.
  * - S5: Alerts that exceed their budget are replaced by a file that has only the checksums. */
@@ -67,14 +66,6 @@ static void begin_encoding(struct alert_engine *engine)
     job->seconds = 0;
     job->is_out_of_space = false;
     engine->snapshot.is_requested = false;
-    engine->snapshot.settle_ticket = journal_last_ticket(engine->journal);
-}
-
-/* Returns true when no request from before the rotation is still waiting (S3). */
-static bool is_settled(const struct alert_engine *engine)
-{
-    return !engine->writer.waiting.first ||
-           engine->writer.waiting.first->ticket > engine->snapshot.settle_ticket;
 }
 
 /* Adds one slice of the silences to the size and the checksum of their file, which the disk thread
@@ -215,8 +206,6 @@ static bool work_on_phase(struct alert_engine *engine, struct engine_time now,
                                 SLICE_RECORDS);
     case SNAP_GC_NFLOG:
         return nflog_gc(engine->nflog, now.wall, &engine->snapshot.cursor, SLICE_RECORDS);
-    case SNAP_SETTLE:
-        return !is_settled(engine);
     case SNAP_SILENCES:
         return measure_silences(engine, &files[ENGINE_FILE_SILENCES]);
     case SNAP_NFLOG:
@@ -238,6 +227,12 @@ static bool work_on_phase(struct alert_engine *engine, struct engine_time now,
     return true;
 }
 
+static void count_failure(struct alert_engine *engine)
+{
+    counter_add(&silence_store_stats(engine->silences)->maintenance_errors, 1);
+    counter_add(&nflog_stats(engine->nflog)->maintenance_errors, 1);
+}
+
 static void end_phase(struct alert_engine *engine, struct engine_time now,
                       const struct engine_file *files)
 {
@@ -249,6 +244,11 @@ static void end_phase(struct alert_engine *engine, struct engine_time now,
     } else if (engine->snapshot.phase == SNAP_GC_NFLOG) {
         histogram_observe(&nflog_stats(engine->nflog)->gc_duration,
                           engine->snapshot.phase_seconds[engine->snapshot.phase]);
+        if (engine->attach.state != DIRECTORY_ATTACHED) { /* S3 */
+            count_failure(engine);
+            engine->snapshot.phase = SNAP_IDLE;
+            return;
+        }
         begin_encoding(engine);
     } else if (engine->snapshot.phase == SNAP_NFLOG) {
         const struct buf *nflog = &files[ENGINE_FILE_NFLOG].bytes;
@@ -266,9 +266,8 @@ static void end_phase(struct alert_engine *engine, struct engine_time now,
 static bool has_work(const struct alert_engine *engine)
 {
     if (engine->snapshot.phase == SNAP_IDLE)
-        return engine->snapshot.is_requested && engine->state != ENGINE_STOPPED;
-    if (engine->snapshot.phase == SNAP_SETTLE)
-        return is_settled(engine);
+        return engine->snapshot.is_requested && engine->state != ENGINE_STOPPED &&
+               engine->attach.state == DIRECTORY_ATTACHED;
     return !engine->disk.outstanding[ENGINE_JOB_SNAPSHOT]; /* S4 */
 }
 
@@ -307,23 +306,21 @@ void engine_snapshot_job_done(struct alert_engine *engine, struct engine_time no
         engine_space_set_usage(engine, &(struct volume_usage){ .free_bytes = VOLUME_UNLIMITED });
 
     if (!job->ok) {
-        counter_add(&silence_stats->maintenance_errors, 1);
-        counter_add(&log_stats->maintenance_errors, 1);
-        if (!engine->disk.is_memory_only)
-            engine->snapshot.next_at =
-                mono_min(engine->snapshot.next_at, mono_add(now.mono, RETRY_MS));
+        count_failure(engine);
+        engine->snapshot.next_at = mono_min(engine->snapshot.next_at, mono_add(now.mono, RETRY_MS));
 
         /* A failing disk has already been logged, but not that the state is now being lost. */
-        if (!engine->disk.failing ||
-            (engine->disk.is_memory_only && engine->state != ENGINE_RUNNING))
+        if (engine->disk.fault == DISK_OK ||
+            (engine_disk_is_unusable(engine) && engine->state != ENGINE_RUNNING))
             ENGINE_LOG(engine, LOG_ERROR, "Failed to write snapshot of alerting state",
                        LOG_ERR(&job->err));
     } else {
         engine_space_snapshot_written(engine, engine->snapshot.needed_bytes);
 
         /* Only a snapshot that began after the recovery has all silences. */
-        if (!engine->disk.is_memory_only && !engine->snapshot.is_requested)
-            gauge_set(&engine->stats.memory_only, 0);
+        if (engine->disk.fault == DISK_OK && !engine->disk.records_dropped &&
+            !engine->snapshot.is_requested)
+            engine->disk.needs_snapshot = false;
         gauge_set(&silence_stats->snapshot_size, (double)engine->snapshot.silences_bytes);
         gauge_set(&log_stats->snapshot_size, (double)engine->snapshot.nflog_bytes);
 

@@ -74,11 +74,13 @@ static bool allow_dir(int ruleset_fd, struct str dir_path, uint64_t rights, stru
 {
     struct buf name = { 0 };
     buf_printf(&name, "%.*s", STR_ARG(dir_path));
+
+    /* A directory that cannot be listed yet gets its rule too, in case it is repaired. */
+    bool ok = add_path_rule(ruleset_fd, AT_FDCWD, buf_view(&name).p, rights, err);
     DIR *dir = dir_path.n ? opendir(name.p) : NULL;
     buf_deinit(&name);
     if (!dir)
-        return true;
-    bool ok = add_path_rule(ruleset_fd, dirfd(dir), ".", rights, err);
+        return ok;
     const struct dirent *entry;
     while (ok && (entry = readdir(dir)))
         if (entry->d_type != DT_DIR && entry->d_name[0] != '.')

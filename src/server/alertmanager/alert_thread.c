@@ -341,7 +341,7 @@ static void configure(struct alert_thread *thread, struct alert_message *message
 }
 
 /* Exits when the final snapshot times out, because a thread that is blocked on the disk cannot be
- * joined. All acknowledged changes are in the journal. */
+ * joined. All changes that were confirmed without a warning are in the journal. */
 static void stop_timed_out(void *arg)
 {
     (void)arg;
@@ -522,9 +522,9 @@ bool alert_thread_alerts_exceed_volume(struct alert_thread *thread)
     return gauge_get(&alert_engine_stats(thread->engine)->alerts_memory_only) != 0;
 }
 
-bool alert_thread_is_memory_only(struct alert_thread *thread)
+bool alert_thread_disk_alert_is_due(struct alert_thread *thread)
 {
-    return gauge_get(&alert_engine_stats(thread->engine)->memory_only) != 0;
+    return alert_engine_disk_alert_is_due(thread->engine, clock_mono());
 }
 
 bool alert_thread_delivery_differs(struct alert_thread *thread)
@@ -710,30 +710,53 @@ static void run(void *arg)
     thread->history = NULL;
 }
 
-/* Restores the stored state, and starts the disk, history and alert threads. */
-static bool start(struct alert_thread *thread, struct err *err)
+/* Locks the storage directory if possible, and creates the replica with the state in it. */
+static bool open_replica(struct alert_thread *thread, struct str dir, struct err *err)
 {
     const struct process *process = thread->process;
     struct buf owner = { 0 }; /* Identifies this process in the lock file. */
     buf_printf(&owner, "process %ld on %.*s\n", (long)getpid(),
                STR_ARG(process->hostname.n ? process->hostname : STR("this host")));
-    const struct str dir = process->options->alerting.storage_path;
-    const bool ok = replica_open(thread->replica, process->fs, dir, buf_view(&owner),
-                                 alert_thread_now(thread), err);
+    struct storage_lock *lock = storage_lock_new(process->fs, dir, buf_view(&owner));
     buf_deinit(&owner);
-    if (!ok)
-        return false;
 
+    /* A TSDB cannot run without its directory, so such a server exits, as Prometheus does. */
+    struct err lock_error = { 0 };
+    const bool has_lock = disk_thread_lock(thread->disk, lock, &lock_error);
+    if (lock_error.code == ERR_CONFLICT && process->is_combined) {
+        storage_lock_free(lock);
+        return err_set(err, ERR_CONFLICT, "%s; each process needs one of its own", lock_error.text);
+    }
+
+    const wall_ms now = clock_wall_ms();
+    struct crash_decision crashes = { 0 };
+    if (has_lock)
+        crashes = crash_loop_begin(process->fs, dir, now);
+    if (crashes.run.safe_until > now)
+        begin_safe_mode(thread, crashes.run.safe_until - now);
+
+    thread->replica = create_replica(thread, &crashes);
+    thread->engine = replica_engine(thread->replica);
+    replica_open(thread->replica, lock, has_lock ? NULL : &lock_error,
+                 (struct engine_time){ clock_mono(), clock_wall() });
+    return true;
+}
+
+/* Restores the stored state, and starts the disk, history and alert threads. */
+static bool start(struct alert_thread *thread, struct err *err)
+{
+    const struct process *process = thread->process;
+    const struct str dir = process->options->alerting.storage_path;
     thread->disk =
         disk_thread_start(thread->loop, dir, &thread->disk_stats, disk_done, thread, err);
-    if (!thread->disk)
+    if (!thread->disk || !open_replica(thread, dir, err))
         return false;
 
     struct history_log_options history = {
         .dir = dir,
         .retention_ms = process->options->alerting.history_retention_ms,
         .bytes_max = (size_t)process->options->alerting.history_max_bytes,
-        .volume_bytes = &alert_engine_stats(thread->engine)->history_limit_bytes,
+        .engine = thread->engine,
         .shares_alerts = process->options->cluster.share_alerts,
     };
     if (process->alerts_bytes_max)
@@ -761,15 +784,6 @@ struct alert_thread *alert_thread_start(const struct process *process, struct se
     thread->events.instance = process->hostname;
     mutex_init(&thread->failing_lock);
     thread->loop = loop_new_monitored("alert");
-
-    const wall_ms now = clock_wall_ms();
-    const struct crash_decision crashes =
-        crash_loop_begin(process->fs, process->options->alerting.storage_path, now);
-    if (crashes.run.safe_until > now)
-        begin_safe_mode(thread, crashes.run.safe_until - now);
-
-    thread->replica = create_replica(thread, &crashes);
-    thread->engine = replica_engine(thread->replica);
     thread->inbox = mailbox_new(thread->loop, "alert", INBOX_MAX, deliver, thread);
     thread->reads = mailbox_new(thread->loop, "alert-reads", INBOX_MAX, deliver, thread);
     thread->writes = mailbox_new(thread->loop, "alert-writes", INBOX_MAX, deliver, thread);

@@ -65,8 +65,8 @@ bool alert_thread_disk_is_nearly_full(struct alert_thread *thread);
 /* Returns true while alerts are kept only in memory for lack of disk space. */
 bool alert_thread_alerts_exceed_volume(struct alert_thread *thread);
 
-/* Returns true if the storage directory has not been writable since the start. */
-bool alert_thread_is_memory_only(struct alert_thread *thread);
+/* See alert_engine_disk_alert_is_due(). */
+bool alert_thread_disk_alert_is_due(struct alert_thread *thread);
 
 /* See replica_delivery_differs(). */
 bool alert_thread_delivery_differs(struct alert_thread *thread);

@@ -248,9 +248,9 @@ bool alertmanager_is_ready(struct alertmanager *am, struct buf *why)
     return alert_thread_is_ready(am->alerts);
 }
 
-bool alertmanager_is_memory_only(struct alertmanager *am)
+bool alertmanager_disk_alert_is_due(struct alertmanager *am)
 {
-    return alert_thread_is_memory_only(am->alerts);
+    return alert_thread_disk_alert_is_due(am->alerts);
 }
 
 bool alertmanager_alerts_exceed_volume(struct alertmanager *am)

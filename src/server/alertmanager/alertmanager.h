@@ -72,9 +72,8 @@ bool alertmanager_disk_is_nearly_full(struct alertmanager *am);
  * thread. */
 bool alertmanager_alerts_exceed_volume(struct alertmanager *am);
 
-/* Returns true if --storage.path has not been writable since the start. May be called on any
- * thread. */
-bool alertmanager_is_memory_only(struct alertmanager *am);
+/* See alert_engine_disk_alert_is_due(). May be called on any thread. */
+bool alertmanager_disk_alert_is_due(struct alertmanager *am);
 
 /* Provides the route labels that the API reports for a group; see api.h. */
 struct labels alertmanager_route_labels(struct arena *a, const struct dispatch_view *view,

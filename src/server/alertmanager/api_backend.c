@@ -38,9 +38,12 @@ static void submit_write(struct alert_thread *thread, struct api_op *op,
 
 void alert_thread_respond_write(struct engine_request *request)
 {
+    struct api_op *op = request->user;
+    op->is_unsaved = request->is_unsaved;
+
     /* If some alerts exceeded the memory budget, the client gets an error although the others were
      * stored. */
-    respond(request->user, request->ok && request->over_budget == 0);
+    respond(op, request->ok && request->over_budget == 0);
 }
 
 /* ---- reads ---- */

@@ -11,7 +11,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 enum {
@@ -100,23 +99,6 @@ static void log_unrecorded(const char *operation, const char *path)
     log_warn("Failed to write the crash record, a crash loop may not be detected", LOG_ERR(&err));
 }
 
-/* Returns the locked file, or -1. The alert engine reports a directory that is unusable or that
- * belongs to another server. */
-static int open_record(struct fs *fs, struct str dir, const char *path)
-{
-    if (!fs_mkdir_all(fs, dir, &(struct err){ 0 }))
-        return -1;
-
-    const int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0666);
-    if (fd < 0) {
-        log_unrecorded("open", path);
-    } else if (flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
-        close(fd);
-        return -1;
-    }
-    return fd;
-}
-
 struct crash_decision crash_loop_begin(struct fs *fs, struct str dir, wall_ms now)
 {
     struct crash_decision decision = { 0 };
@@ -124,8 +106,10 @@ struct crash_decision crash_loop_begin(struct fs *fs, struct str dir, wall_ms no
     arena_init(&arena, ARENA_NO_LIMIT);
 
     const char *path = arena_printf(&arena, "%.*s/crashes", STR_ARG(dir)).p;
-    const int fd = open_record(fs, dir, path);
-    if (fd >= 0) {
+    const int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0666);
+    if (fd < 0) {
+        log_unrecorded("open", path);
+    } else {
         decision = crash_loop_decide(read_record(fd), now);
         if (!write_record(fd, &decision.run))
             log_unrecorded("write", path);

@@ -31,7 +31,8 @@ struct crash_decision crash_loop_decide(struct crash_record last, wall_ms now);
  * this process added to it. If alerts are set aside, it keeps their files in `dir`/crashed and
  * removes the history. Errors are logged and never prevent the start.
  *
- * Must be called once, on the main thread, before stored state is read. */
+ * Must be called at most once, on the main thread, after the directory is locked and before stored
+ * state is read. */
 struct crash_decision crash_loop_begin(struct fs *fs, struct str dir, wall_ms now);
 
 #endif

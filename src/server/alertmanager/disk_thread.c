@@ -3,6 +3,8 @@
 #include "server/alertmanager/disk_thread.h"
 
 #include "base/mem.h"
+#include "io/os/clock_io.h"
+#include "io/os/cond.h"
 #include "io/os/disk_space.h"
 #include "io/os/loop_thread.h"
 
@@ -20,6 +22,16 @@ const struct metric_desc disk_metrics[] = {
 };
 const size_t disk_metrics_count = ARRAY_LEN(disk_metrics);
 
+/* The call of disk_thread_lock(). The owner may read the result once is_done is set. */
+struct lock_attempt {
+    struct loop_call call;
+    struct storage_lock *lock;
+    struct mutex mutex; /* Protects is_done. Rank: leaf. */
+    struct cond finished;
+    bool is_done, ok;
+    struct err err;
+};
+
 struct disk_thread {
     struct loop *loop;
     struct loop_thread thread;
@@ -29,6 +41,7 @@ struct disk_thread {
     struct buf dir;
     struct disk_stats *stats;
     struct loop_timer measure_timer;
+    struct lock_attempt attempt;
 };
 
 bool disk_measure_free(struct str dir, uint64_t *free_bytes)
@@ -85,8 +98,9 @@ struct disk_thread *disk_thread_start(struct loop *owner, struct str dir, struct
     disk->arg = arg;
     buf_str(&disk->dir, dir);
     disk->stats = stats;
+    mutex_init(&disk->attempt.mutex);
+    cond_init(&disk->attempt.finished);
     disk->measure_timer = (struct loop_timer){ .fire = measure_space, .arg = disk };
-    measure_space(disk);
 
     disk->inbox = mailbox_new(disk->loop, "disk", JOBS_MAX, perform, disk);
     disk->outbox = mailbox_new(owner, "disk-done", JOBS_MAX, deliver_completion, disk);
@@ -96,10 +110,41 @@ struct disk_thread *disk_thread_start(struct loop *owner, struct str dir, struct
     return NULL;
 }
 
+static void acquire_lock(void *arg)
+{
+    struct disk_thread *disk = arg;
+    struct lock_attempt *attempt = &disk->attempt;
+    attempt->ok = storage_lock_acquire(attempt->lock, &attempt->err);
+    measure_space(disk); /* The directory may not have existed before. */
+
+    mutex_lock(&attempt->mutex);
+    attempt->is_done = true;
+    cond_signal(&attempt->finished);
+    mutex_unlock(&attempt->mutex);
+}
+
+bool disk_thread_lock(struct disk_thread *disk, struct storage_lock *lock, struct err *err)
+{
+    struct lock_attempt *attempt = &disk->attempt;
+    attempt->lock = lock;
+    attempt->call = (struct loop_call){ .run = acquire_lock, .arg = disk };
+    loop_post(disk->loop, &attempt->call);
+
+    const mono_ms deadline = mono_add(clock_mono(), ENGINE_REQUEST_TIMEOUT_MS);
+    mutex_lock(&attempt->mutex);
+    while (!attempt->is_done && cond_wait_until(&attempt->finished, &attempt->mutex, deadline))
+        continue;
+    const bool is_done = attempt->is_done;
+    mutex_unlock(&attempt->mutex);
+
+    if (!is_done)
+        return err_set(err, ERR_IO, "the disk is unresponsive");
+    return attempt->ok || err_copy(err, &attempt->err);
+}
+
 void disk_thread_post(struct disk_thread *disk, struct disk_message *message)
 {
-    /* The queue is bounded, because the owner has at most one write, one sync and one snapshot
-     * outstanding. */
+    /* The queue is bounded, because the owner has at most one job of each kind outstanding. */
     if (!mailbox_post_response(disk->inbox, &message->envelope))
         ASSERT(!"posted to a disk thread that was stopped");
 }
@@ -122,6 +167,8 @@ void disk_thread_stop(struct disk_thread *disk)
     mailbox_free(disk->outbox);
     mailbox_free(disk->inbox);
     loop_free(disk->loop);
+    mutex_deinit(&disk->attempt.mutex);
+    cond_deinit(&disk->attempt.finished);
     buf_deinit(&disk->dir);
     mem_free(disk);
 }

@@ -39,6 +39,12 @@ MUST_CHECK struct disk_thread *disk_thread_start(struct loop *owner, struct str 
                                                  void (*done)(void *arg, struct engine_job *job),
                                                  void *arg, struct err *err);
 
+/* Runs storage_lock_acquire() on the thread and waits for its result. If the disk hangs, it fails
+ * with ERR_IO after ENGINE_REQUEST_TIMEOUT_MS, and the attempt continues. The lock must therefore
+ * outlive the thread. Call it once, before the first job. */
+MUST_CHECK bool disk_thread_lock(struct disk_thread *disk, struct storage_lock *lock,
+                                 struct err *err);
+
 /* Queues a job. The message must stay valid until `done` is called for it. */
 void disk_thread_post(struct disk_thread *disk, struct disk_message *message);
 

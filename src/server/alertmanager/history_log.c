@@ -25,6 +25,9 @@
 /* A batch of this size is broadcast without waiting for HISTORY_DELAY_MS. */
 #define SHARED_BYTES_MAX ((size_t)256 << 10)
 
+/* The limit for the events that wait while the directory must not be changed. */
+#define BACKLOG_BYTES_MAX ((size_t)1 << 20)
+
 struct history_message {
     struct mailbox_message envelope;
     struct buf bytes;
@@ -53,7 +56,9 @@ struct history_log {
     void *send_arg;
 
     struct history_files files; /* The remaining fields belong to the writer thread. */
-    const struct gauge *volume_bytes;
+    struct alert_engine *engine;
+    uint64_t epoch; /* The alert_engine_directory_epoch() for which `files` is valid. */
+    struct buf backlog;
     struct loop_timer expire_timer;
     bool failing;
 };
@@ -62,14 +67,42 @@ struct history_log {
 
 static void update_volume_bytes(struct history_log *log)
 {
-    log->files.volume_bytes = (uint64_t)gauge_get(log->volume_bytes);
+    log->files.volume_bytes =
+        (uint64_t)gauge_get(&alert_engine_stats(log->engine)->history_limit_bytes);
+}
+
+static void append_events(struct history_log *log, struct str events)
+{
+    struct err err = { 0 };
+    bool ok = history_files_append(&log->files, clock_wall_ms(), events, &err);
+    if (!ok && !log->failing)
+        log_warn("Failed to write the history file, events are kept in memory only", LOG_ERR(&err));
+    log->failing = !ok;
+}
+
+/* Returns true if the files may be changed. The first call after a pause writes the backlog. */
+static bool resume_writing(struct history_log *log)
+{
+    const uint64_t epoch = alert_engine_directory_epoch(log->engine);
+    if (epoch == 0)
+        return false;
+    update_volume_bytes(log);
+    if (epoch == log->epoch)
+        return true;
+
+    if (!history_files_resume(&log->files, clock_wall_ms()))
+        return false;
+    log->epoch = epoch;
+    append_events(log, buf_view(&log->backlog));
+    buf_deinit(&log->backlog);
+    return true;
 }
 
 static void expire_files(void *arg)
 {
     struct history_log *log = arg;
-    update_volume_bytes(log);
-    history_files_expire(&log->files, clock_wall_ms());
+    if (resume_writing(log))
+        history_files_expire(&log->files, clock_wall_ms());
     loop_timer_in(log->loop, &log->expire_timer, EXPIRE_INTERVAL_MS);
 }
 
@@ -77,12 +110,10 @@ static void write_message(void *arg, struct mailbox_message *m)
 {
     struct history_log *log = arg;
     struct history_message *message = container_of(m, struct history_message, envelope);
-    struct err err = { 0 };
-    update_volume_bytes(log);
-    bool ok = history_files_append(&log->files, clock_wall_ms(), buf_view(&message->bytes), &err);
-    if (!ok && !log->failing)
-        log_warn("Failed to write the history file, events are kept in memory only", LOG_ERR(&err));
-    log->failing = !ok;
+    if (resume_writing(log))
+        append_events(log, buf_view(&message->bytes));
+    else if (log->backlog.n + message->bytes.n <= BACKLOG_BYTES_MAX)
+        buf_str(&log->backlog, buf_view(&message->bytes));
     buf_deinit(&message->bytes);
     mem_free(message);
 }
@@ -431,6 +462,8 @@ static void stop_loop(void *arg)
 {
     struct history_log *log = arg;
     mailbox_close(log->inbox); /* Closing the inbox writes the events that are still queued. */
+    if (log->backlog.n)
+        resume_writing(log);
     loop_stop(log->loop);
 }
 
@@ -447,7 +480,8 @@ struct history_log *history_log_start(struct loop *owner, struct fs *fs,
                                          .dir = options->dir,
                                          .retention_ms = options->retention_ms,
                                          .bytes_max = history_extent(log->history).bytes_max };
-    log->volume_bytes = options->volume_bytes;
+    log->engine = options->engine;
+    log->epoch = alert_engine_directory_epoch(log->engine);
     log->expire_timer = (struct loop_timer){ .fire = expire_files, .arg = log };
     log->timer = (struct loop_timer){ .fire = flush_events, .arg = log };
     log->request_timer = (struct loop_timer){ .fire = request_page, .arg = log };
@@ -455,7 +489,10 @@ struct history_log *history_log_start(struct loop *owner, struct fs *fs,
 
     if (log->retention_ms) {
         update_volume_bytes(log);
-        history_files_load(&log->files, clock_wall_ms(), log->history);
+        if (log->epoch)
+            history_files_load(&log->files, clock_wall_ms(), log->history);
+        else
+            history_files_read(&log->files, log->history);
         expire_files(log);
     }
     log->catch_up = history_catch_up_new(log->history, clock_wall_ms(), log->retention_ms);
@@ -483,6 +520,7 @@ void history_log_stop(struct history_log *log)
     history_free(log->history);
     arena_deinit(&log->arena);
     arena_deinit(&log->names);
+    buf_deinit(&log->backlog);
     buf_deinit(&log->shared);
     buf_deinit(&log->receiver);
     buf_deinit(&log->list);

@@ -32,8 +32,8 @@ struct history_log_options {
     size_t bytes_max;     /* The limit in memory, and of all files together. */
     bool shares_alerts;   /* --cluster.share-alerts */
 
-    /* The room that the volume has for the files. The writer thread reads it. */
-    const struct gauge *volume_bytes;
+    /* Tells the writer thread whether it may change the files, and how much room they have. */
+    struct alert_engine *engine;
 };
 
 /* Loads the files and starts the writer thread. An unreadable file is logged and skipped, and a

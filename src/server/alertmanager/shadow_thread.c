@@ -138,6 +138,9 @@ void shadow_thread_write_report(struct shadow_thread *shadow, wall_ms since,
 static void save_report(void *arg)
 {
     struct shadow_thread *shadow = arg;
+    if (alert_engine_directory_epoch(replica_engine(shadow->port.replica)) == 0)
+        return;
+
     struct buf bytes = { 0 };
     struct err err = { 0 };
     mutex_lock(&shadow->lock);

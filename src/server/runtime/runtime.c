@@ -81,9 +81,11 @@ static void enter_sandbox(struct str_list writable)
     struct err err = { 0 };
     size_t dirs_count = 0;
 
-    /* The component that needs a directory reports its errors later. */
+    /* The component that needs a directory reports its errors later. On a frozen file system,
+     * mkdir(2) blocks even if the directory exists. */
     for (size_t i = 0; i < writable.n; i++)
-        if (writable.v[i].n && fs_mkdir_all(fs_posix(), writable.v[i], &err))
+        if (writable.v[i].n &&
+            (fs_exists(fs_posix(), writable.v[i]) || fs_mkdir_all(fs_posix(), writable.v[i], &err)))
             dirs[dirs_count++] = writable.v[i];
 
     bool has_landlock = sandbox_files(dirs, dirs_count, &err);

@@ -77,7 +77,7 @@ void driver_on_response(struct node *node, struct engine_request *request)
     if (ok && request->kind == ENGINE_SET_SILENCE)
         memcpy(node->sim->silence_ids[call->silence], call->id, sizeof call->id);
     if (request->kind != ENGINE_PUT_ALERTS)
-        users_on_response(node, call->silence, ok);
+        users_on_response(node, call->silence, ok, request->is_unsaved);
     arena_deinit(&call->arena);
     mem_free(call);
 }

@@ -6,7 +6,6 @@
 #define DRAIN_MS       5000 /* How long a shutdown waits for notification attempts. */
 #define DRAIN_POLL_MS  50
 #define FAILOVER_MS    1000 /* The default of --cluster.failover-timeout. */
-#define RESTART_MS     1000
 #define DISK_RETRY_MS  200
 #define DISK_OP_MAX_MS 5
 
@@ -339,17 +338,7 @@ void node_reload(struct node *node)
     sim_schedule(node->sim, 0, (struct event){ .run = apply_config, .node = node });
 }
 
-/* Acts as the service manager after a start has failed. */
-static void retry_start(struct sim *sim, struct event *event)
-{
-    struct node *node = event->machine;
-    (void)sim;
-    if (node->state == NODE_DOWN && !(node->faults & PROCESS_FAULTS))
-        node_start(node);
-}
-
-/* Starts a replica with the state on its disk. If it cannot open that state, it tries again after
- * RESTART_MS during a disk fault, and fails the run otherwise. */
+/* Starts a replica with the state on its disk. */
 void node_start(struct node *node)
 {
     struct sim *sim = node->sim;
@@ -382,15 +371,12 @@ void node_start(struct node *node)
 
     TRACE(sim, node, "starts");
     node->replica = replica_new(&options, node_now(node).mono);
-    if (!replica_open(node->replica, memfs_fs(node->disk), STR("data"), name, node_now(node),
-                      &err)) {
-        if (!(node->faults & DISK_FAULTS))
-            sim_fail(sim, node, CHECK_STARTUP, "%.*s", STR_ARG(err_text(&err)));
-        sim_schedule(sim, RESTART_MS, (struct event){ .run = retry_start, .machine = node });
-        replica_free(node->replica);
-        node->replica = NULL;
-        return;
-    }
+    struct storage_lock *lock = storage_lock_new(memfs_fs(node->disk), STR("data"), name);
+    const bool has_lock = storage_lock_acquire(lock, &err);
+    replica_open(node->replica, lock, has_lock ? NULL : &err, node_now(node));
+    const struct str disk_error = alert_engine_disk_error(replica_engine(node->replica));
+    if (disk_error.n && !(node->faults & DISK_FAULTS))
+        sim_fail(sim, node, CHECK_STARTUP, "%.*s", STR_ARG(disk_error));
 
     dispatch_set_history(alert_engine_dispatch(replica_engine(node->replica)), node->alert_history);
     set_state(node, NODE_RUNNING);

@@ -198,7 +198,7 @@ void users_start(struct sim *sim, int64_t duration_ms);
 void users_on_message(struct sim *sim, const struct message *message);
 
 /* Reports the outcome of the open request for a silence. */
-void users_on_response(struct node *node, size_t silence, bool ok);
+void users_on_response(struct node *node, size_t silence, bool ok, bool has_warning);
 
 /* ---- Requests and notifications (driver.c) ---- */
 

@@ -5,14 +5,16 @@
 #define LIST_INTERVAL_MS 5000
 #define HOUR_MS          3600000
 
-void users_on_response(struct node *node, size_t silence, bool ok)
+void users_on_response(struct node *node, size_t silence, bool ok, bool has_warning)
 {
     struct sim *sim = node->sim;
     struct silence_history *silence_history = &sim->history.silences.v[silence];
     TRACE_ALERTS(sim, node, silence_history->alerts, "%s silence %zu",
                  ok ? "confirms" : "does not confirm", silence);
+    struct silence_write *write = &silence_history->writes.v[silence_history->writes.n - 1];
+    write->has_warning = has_warning;
     if (ok)
-        silence_history->writes.v[silence_history->writes.n - 1].confirmed_ms = sim->now_ms;
+        write->confirmed_ms = sim->now_ms;
 }
 
 /* Makes a silence end after duration_ms. A duration of 0 expires it. */

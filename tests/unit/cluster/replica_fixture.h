@@ -183,9 +183,9 @@ static inline void start_replica_without_config(void)
     fixture->engine = replica_engine(local.replica);
 
     struct err err = { 0 };
-    if (!replica_open(local.replica, memfs_fs(fixture->disk), STR("data"), STR("test"), now(),
-                      &err))
-        fail_msg("%s", err.text);
+    struct storage_lock *lock = storage_lock_new(memfs_fs(fixture->disk), STR("data"), STR("test"));
+    assert_true(storage_lock_acquire(lock, &err));
+    replica_open(local.replica, lock, /*lock_error=*/NULL, now());
     send_event(REPLICA_START);
 }
 

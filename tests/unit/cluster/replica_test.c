@@ -161,7 +161,7 @@ static void stopped_replica_is_done_after_its_snapshot(void **state)
     assert_true(replica_is_done(local.replica));
 }
 
-static void closing_fails_the_requests_that_wait_for_the_disk(void **state)
+static void closing_completes_the_requests_that_wait_for_the_disk(void **state)
 {
     (void)state;
     start_replica();
@@ -170,7 +170,8 @@ static void closing_fails_the_requests_that_wait_for_the_disk(void **state)
 
     send_event(REPLICA_CLOSE);
 
-    EXPECT_EFFECTS("at 0 ms: request fails: the server is shutting down\n");
+    EXPECT_EFFECTS("at 0 ms: silence created\n"
+                   "at 0 ms: request succeeds with a warning\n");
 }
 
 /* ---- Members ---- */
@@ -1091,7 +1092,7 @@ int main(void)
         REPLICA_TEST(clock_that_is_set_back_corrects_the_times_of_alerts),
         REPLICA_TEST(quiesced_replica_starts_no_notification),
         REPLICA_TEST(stopped_replica_is_done_after_its_snapshot),
-        REPLICA_TEST(closing_fails_the_requests_that_wait_for_the_disk),
+        REPLICA_TEST(closing_completes_the_requests_that_wait_for_the_disk),
         REPLICA_TEST(configuration_is_announced_in_the_node_metadata),
         REPLICA_TEST(delivery_hash_of_zero_is_announced_as_one),
         REPLICA_TEST(safe_mode_disables_sharing_until_it_ends),

@@ -330,7 +330,7 @@ static void expired_silence_is_replaced_without_touching_it(void **state)
     assert_time_equal(stored(id)->ends_at, at_s(10));
 }
 
-/* A change is planned first, so that it can be written to disk before it applies. This one is
+/* A change is planned first and then applied. This one is
  * discarded. */
 static void planned_change_has_no_effect_until_applied(void **state)
 {
@@ -1135,24 +1135,6 @@ static void count_limit_rejects_creation_and_replacement_but_no_update(void **st
     assert_true(IS_ACCEPTED(.id = id, .now_s = 1, .matchers = "a=x", .ends_s = 600));
 }
 
-/* silence_store_set() only plans the silence. It is not stored yet, but reserves the only place. */
-static void planned_silence_counts_towards_the_limit_until_discarded(void **state)
-{
-    (void)state;
-    USE_OPTIONS(.silences_max = 1);
-    const struct silence_spec spec = SILENCE_SPEC(.matchers = "a=x");
-    struct silence_changes planned;
-
-    assert_true(silence_store_set(store, at_s(0), &spec, &rng, result_id, &planned, &err));
-    assert_int_equal(silence_store_count(store), 0);
-    assert_false(submit(store, at_s(0), spec));
-    assert_int_equal(err.code, ERR_LIMIT);
-
-    silence_changes_deinit(&planned);
-    assert_true(submit(store, at_s(0), spec));
-    assert_int_equal(silence_store_count(store), 1);
-}
-
 static void size_limit_rejects_a_larger_silence(void **state)
 {
     (void)state;
@@ -1557,7 +1539,6 @@ int main(void)
         TEST(query_duration_uses_alertmanager_buckets),
         TEST(patterns_cost_nothing_for_the_alerts_of_another_team),
         TEST(count_limit_rejects_creation_and_replacement_but_no_update),
-        TEST(planned_silence_counts_towards_the_limit_until_discarded),
         TEST(size_limit_rejects_a_larger_silence),
         TEST(peer_silence_too_large_to_expire_is_ignored),
         TEST(silence_too_large_to_expire_is_rejected),

@@ -51,6 +51,7 @@ struct ctl_client {
     struct server current; /* The server that receives API requests. */
     struct labels headers; /* From --header. */
     mono_ms deadline;
+    bool has_warned; /* A warning of the server has been printed. */
 };
 
 struct pending {
@@ -81,6 +82,22 @@ static struct err request_error(const struct http_result *result, struct str url
     return err;
 }
 
+/* Prints the Warning header of a tocsin server, once for each command. */
+static void print_warning(struct ctl *ctl, const struct http_result *result)
+{
+    const struct str prefix = STR("299 tocsin ");
+    const struct str header =
+        http_header_get(result->headers, result->headers_count, STR("Warning"));
+    if (ctl->client->has_warned || !str_starts(header, prefix))
+        return;
+
+    struct buf text = { 0 };
+    ctl_escape_controls(&text, str_trim_set(str_from(header, prefix.n), STR("\"")));
+    fprintf(stderr, "Warning: %.*s\n", STR_ARG(buf_view(&text)));
+    buf_deinit(&text);
+    ctl->client->has_warned = true;
+}
+
 /* Stores the result of a request and stops the loop, so that the waiting function returns. */
 static void call_done(void *arg, const struct http_result *result)
 {
@@ -91,6 +108,7 @@ static void call_done(void *arg, const struct http_result *result)
     if (request->ok) {
         request->response.status = result->status;
         request->response.body = arena_str(pending->ctl->arena, result->body);
+        print_warning(pending->ctl, result);
     } else {
         request->err = request_error(result, pending->call.url);
     }

@@ -8,9 +8,8 @@
  *
  * - J1: Each field belongs to the owner thread or the disk thread, or is constant after opening.
  *   Only the single batch passes between the threads.
- * - J2: Appended records reach the segments in ticket order. `pending` is a queue, and an unwritten
- *   batch returns to its front. Proposed records follow the appended ones and are attempted only
- *   once.
+ * - J2: Records reach the segments in ticket order. `pending` is a queue, and an unwritten
+ *   batch returns to its front.
  * - J3: A segment file is valid up to good_bytes. While `torn` is set it may be longer, and it is
  *   truncated before the next write, so a frame never follows garbage.
  * - J4: A batch counts as synced only after its segment, all earlier segments and their directory
@@ -38,13 +37,14 @@ enum { SEGMENTS_MAX = 100000, RESERVE_BYTES_MAX = 64 << 20 };
 /* The buffer of a larger batch is not reused, so that a burst does not keep its memory. */
 enum { SPARE_BYTES_MAX = 1 << 20 };
 
-static const struct str name_prefix = STR_INIT("journal.");
+/* journal_read() holds this much of a file in memory, unless a frame is larger or corrupt. */
+enum { READ_BYTES = 512 << 10 };
 
-enum batch_outcome { BATCH_PENDING, BATCH_WRITTEN, BATCH_RESERVED, BATCH_CANCELLED };
+static const struct str name_prefix = STR_INIT("journal.");
 
 /* The buffered records of one segment. */
 struct pending {
-    struct buf appended, proposed;
+    struct buf frames;
     uint64_t segment, last;
 };
 
@@ -57,11 +57,11 @@ struct journal {
     /* Used by the owner thread. The pending entries are ordered oldest first. */
     struct pending *pending;
     size_t pending_count, pending_capacity;
-    struct buf spare, spare_proposed; /* J5 */
-    uint64_t ticket;                  /* The ticket of the last record. */
-    uint64_t segment;                 /* The segment that new records go to. */
-    uint64_t segment_bytes;           /* The bytes assigned to that segment so far. */
-    bool segment_used;                /* Part of that segment has been written. */
+    struct buf spare;       /* J5 */
+    uint64_t ticket;        /* The ticket of the last record. */
+    uint64_t segment;       /* The segment that new records go to. */
+    uint64_t segment_bytes; /* The bytes assigned to that segment so far. */
+    bool segment_used;      /* Part of that segment has been written. */
     size_t buffered_bytes;
     bool batch_outstanding;
 
@@ -105,7 +105,7 @@ struct segments {
     size_t count;
 };
 
-static bool list_segments(struct journal *journal, struct segments *found, struct err *err)
+static bool list_segments(const struct journal *journal, struct segments *found, struct err *err)
 {
     struct buf names = { 0 };
     bool ok = journal->fs->list(journal->fs, buf_view(&journal->dir), &names, err);
@@ -205,7 +205,7 @@ static bool replay_segment(struct journal *journal, uint64_t segment, journal_re
     bool mapped = ok && fs->map(fs, file, &map, err);
     const struct str bytes = str_of((const char *)map.p, map.n);
     if (mapped && journal->options.begin_segment)
-        journal->options.begin_segment(arg, buf_view(&path), bytes, segment_version(bytes));
+        journal->options.begin_segment(arg, buf_view(&path), segment_version(bytes));
     ok = mapped && replay_bytes(bytes, replay, arg, stats, &good_bytes, err);
 
     ASSERT(stats->bytes - bytes_before <= good_bytes && good_bytes <= map.n);
@@ -239,8 +239,6 @@ static bool open_reserve(struct journal *journal, journal_replay *replay, void *
     struct reserve *reserve = &journal->reserve;
     struct buf bytes = { 0 };
     uint64_t good_bytes = 0;
-    reserve->fs = journal->fs;
-    buf_printf(&reserve->path, "%.*s/reserve", STR_ARG(buf_view(&journal->dir)));
 
     bool ok =
         !fs_exists(journal->fs, buf_view(&reserve->path)) ||
@@ -265,20 +263,25 @@ static bool open_reserve(struct journal *journal, journal_replay *replay, void *
     return true;
 }
 
-bool journal_open(struct journal **out, struct fs *fs, struct str dir,
-                  const struct journal_options *options, journal_replay *replay, void *arg,
-                  struct journal_stats *stats, struct err *err)
+struct journal *journal_new(struct fs *fs, struct str dir, const struct journal_options *options)
 {
     struct journal *journal = MEM_NEW(struct journal);
-    journal->fs = fs;
+    journal->fs = journal->reserve.fs = fs;
     buf_str(&journal->dir, dir);
+    buf_printf(&journal->reserve.path, "%.*s/reserve", STR_ARG(dir));
     if (options)
         journal->options = *options;
     if (journal->options.buffer_bytes_max == 0)
         journal->options.buffer_bytes_max = 256u << 20;
     if (journal->options.segment_bytes_max == 0)
         journal->options.segment_bytes_max = 64u << 20;
+    journal->dir_unsynced = true; /* The first synced batch also syncs the directory entries. */
+    return journal;
+}
 
+bool journal_open(struct journal *journal, journal_replay *replay, void *arg,
+                  struct journal_stats *stats, struct err *err)
+{
     *stats = (struct journal_stats){ 0 };
     struct segments found;
     bool ok = list_segments(journal, &found, err);
@@ -288,19 +291,54 @@ bool journal_open(struct journal **out, struct fs *fs, struct str dir,
 
     journal->segment = found.count ? found.numbers[found.count - 1] + 1 : 0;
     mem_free(found.numbers);
-    journal->dir_unsynced = true; /* The first synced batch also syncs the directory entries. */
-    if (!ok) {
-        journal_close(journal);
-        journal = NULL;
-    }
-    *out = journal;
     return ok;
 }
 
-static void pending_deinit(struct pending *pending)
+/* Replays a file in pieces. A file that no longer exists counts as empty. */
+static bool read_file(struct fs *fs, struct str path, journal_begin_segment *begin_segment,
+                      journal_replay *replay, void *arg, struct err *err)
 {
-    buf_deinit(&pending->appended);
-    buf_deinit(&pending->proposed);
+    struct fs_file *file;
+    if (!fs->open(fs, path, FS_READ, &file, err))
+        return err->code == ERR_NOT_FOUND;
+
+    bool ok = true, has_more = true;
+    size_t piece_bytes = READ_BYTES;
+    for (uint64_t offset = 0; ok && has_more;) {
+        struct buf piece = { 0 };
+        uint64_t good_bytes = 0;
+        buf_reserve(&piece, piece_bytes);
+        ok = fs->read(fs, file, offset, piece.p, piece_bytes, &piece.n, err);
+        if (ok && offset == 0 && piece_bytes == READ_BYTES)
+            begin_segment(arg, path, segment_version(buf_view(&piece)));
+        ok = ok && replay_bytes(buf_view(&piece), replay, arg, &(struct journal_stats){ 0 },
+                                &good_bytes, err);
+
+        /* The next piece starts with the frame that this one has cut off. */
+        has_more =
+            piece.n == piece_bytes && (good_bytes || piece_bytes <= JOURNAL_RECORD_BYTES_MAX);
+        offset += good_bytes;
+        piece_bytes = good_bytes ? READ_BYTES : 2 * piece_bytes;
+        buf_deinit(&piece);
+    }
+    fs->close(fs, file);
+    return ok;
+}
+
+bool journal_read(const struct journal *journal, journal_begin_segment *begin_segment,
+                  journal_replay *replay, void *arg, struct err *err)
+{
+    struct segments found;
+    bool ok = list_segments(journal, &found, err);
+    for (size_t i = 0; ok && i < found.count; i++) {
+        struct buf path = { 0 };
+        segment_path(journal, found.numbers[i], &path);
+        ok = read_file(journal->fs, buf_view(&path), begin_segment, replay, arg, err);
+        buf_deinit(&path);
+    }
+    mem_free(found.numbers);
+    return ok && read_file(journal->fs, buf_view(&journal->reserve.path), begin_segment, replay,
+                           arg, err);
 }
 
 void journal_close(struct journal *journal)
@@ -311,10 +349,9 @@ void journal_close(struct journal *journal)
     if (journal->file)
         journal->fs->close(journal->fs, journal->file);
     for (size_t i = 0; i < journal->pending_count; i++)
-        pending_deinit(&journal->pending[i]);
+        buf_deinit(&journal->pending[i].frames);
     mem_free(journal->pending);
     buf_deinit(&journal->spare);
-    buf_deinit(&journal->spare_proposed);
     buf_deinit(&journal->file_path);
     buf_deinit(&journal->reserve.path);
     buf_deinit(&journal->dir);
@@ -331,10 +368,8 @@ static struct pending *pending_tail(struct journal *journal)
         return &journal->pending[journal->pending_count - 1];
     MEM_RESERVE(journal->pending, journal->pending_capacity, journal->pending_count + 1);
     struct pending *pending = &journal->pending[journal->pending_count++];
-    *pending = (struct pending){ .appended = journal->spare,
-                                 .proposed = journal->spare_proposed,
-                                 .segment = journal->segment };
-    journal->spare = journal->spare_proposed = (struct buf){ 0 };
+    *pending = (struct pending){ .frames = journal->spare, .segment = journal->segment };
+    journal->spare = (struct buf){ 0 };
     return pending;
 }
 
@@ -346,8 +381,8 @@ static void write_frame(struct buf *out, uint8_t type, struct str payload)
     buf_str(out, payload);
 }
 
-static bool buffer_record(struct journal *journal, bool proposed, uint8_t type, struct str payload,
-                          uint64_t *ticket, struct err *err)
+bool journal_append(struct journal *journal, uint8_t type, struct str payload, uint64_t *ticket,
+                    struct err *err)
 {
     if (payload.n > JOURNAL_RECORD_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "journal: record of %zu bytes is larger than %u", payload.n,
@@ -362,36 +397,26 @@ static bool buffer_record(struct journal *journal, bool proposed, uint8_t type, 
         journal_rotate(journal);
 
     struct pending *pending = pending_tail(journal);
-    write_frame(proposed ? &pending->proposed : &pending->appended, type, payload);
+    write_frame(&pending->frames, type, payload);
 
     pending->last = ++journal->ticket;
     journal->segment_bytes += frame_bytes;
     journal->buffered_bytes += frame_bytes;
-    ASSERT(journal->buffered_bytes >= pending->appended.n + pending->proposed.n);
+    ASSERT(journal->buffered_bytes >= pending->frames.n);
     if (ticket)
         *ticket = journal->ticket;
     return true;
 }
 
-bool journal_append(struct journal *journal, uint8_t type, struct str payload, uint64_t *ticket,
-                    struct err *err)
+void journal_resume(struct journal *journal, uint64_t first_unused)
 {
-    return buffer_record(journal, /*proposed=*/false, type, payload, ticket, err);
-}
-
-bool journal_propose(struct journal *journal, uint8_t type, struct str payload, uint64_t *ticket,
-                     struct err *err)
-{
-    return buffer_record(journal, /*proposed=*/true, type, payload, ticket, err);
-}
-
-void journal_withdraw(struct journal *journal)
-{
-    for (size_t i = 0; i < journal->pending_count; i++) {
-        ASSERT(journal->buffered_bytes >= journal->pending[i].proposed.n);
-        journal->buffered_bytes -= journal->pending[i].proposed.n;
-        buf_reset(&journal->pending[i].proposed);
-    }
+    ASSERT(!journal->batch_outstanding);
+    const uint64_t first = journal->pending_count ? journal->pending[0].segment : journal->segment;
+    const uint64_t shift = first_unused > first ? first_unused - first : 0;
+    for (size_t i = 0; i < journal->pending_count; i++)
+        journal->pending[i].segment += shift;
+    journal->segment += shift;
+    journal->segment_used = false;
 }
 
 uint64_t journal_rotate(struct journal *journal)
@@ -427,28 +452,15 @@ bool journal_next_batch(struct journal *journal, struct journal_batch *batch)
     *batch = (struct journal_batch){ .journal = journal,
                                      .segment = pending.segment,
                                      .last = pending.last,
-                                     .appended_bytes = pending.appended.n };
-    atomic_init(&batch->outcome, BATCH_PENDING);
-    buf_str(&pending.appended, buf_view(&pending.proposed));
-    batch->bytes = pending.appended;
-    buf_deinit(&journal->spare_proposed);
-    journal->spare_proposed = pending.proposed;
-    buf_reset(&journal->spare_proposed);
+                                     .bytes = pending.frames };
 
-    if (batch->bytes.n == 0) { /* All of its records were withdrawn or rejected. */
+    if (batch->bytes.n == 0) { /* All of its records are in the reserve. */
         buf_deinit(&batch->bytes);
         return journal_next_batch(journal, batch);
     }
     ASSERT(batch->bytes.n <= journal->buffered_bytes);
     journal->batch_outstanding = true;
     return true;
-}
-
-bool journal_cancel(struct journal_batch *batch)
-{
-    int expected = BATCH_PENDING;
-    return atomic_compare_exchange_strong(&batch->outcome, &expected, BATCH_CANCELLED) ||
-           expected == BATCH_CANCELLED;
 }
 
 /* Appends the frames that may use the reserve to `reserved`, and the others to `others`. Either may
@@ -467,28 +479,23 @@ static void split_frames(const struct journal *journal, struct str frames, struc
     }
 }
 
-/* Merges the appended records of a failed batch and all newer records into one pending entry (J2,
+/* Merges the records of a failed batch and all newer records into one pending entry (J2,
  * J6). */
 static void requeue_batch(struct journal *journal, struct journal_batch *batch)
 {
-    struct pending all = { .appended = batch->bytes, .last = batch->last };
-    ASSERT(journal->buffered_bytes >= batch->bytes.n - batch->appended_bytes);
-    journal->buffered_bytes -= batch->bytes.n - batch->appended_bytes;
-    buf_truncate(&all.appended, batch->appended_bytes);
-
+    struct pending all = { .frames = batch->bytes, .last = batch->last };
     if (batch->reserved) {
         struct buf others = { 0 };
-        split_frames(journal, buf_view(&all.appended), /*reserved=*/NULL, &others);
-        journal->buffered_bytes -= all.appended.n - others.n;
-        buf_deinit(&all.appended);
-        all.appended = others;
+        split_frames(journal, buf_view(&all.frames), /*reserved=*/NULL, &others);
+        journal->buffered_bytes -= all.frames.n - others.n;
+        buf_deinit(&all.frames);
+        all.frames = others;
     }
 
     for (size_t i = 0; i < journal->pending_count; i++) {
-        buf_str(&all.appended, buf_view(&journal->pending[i].appended));
-        buf_str(&all.proposed, buf_view(&journal->pending[i].proposed));
+        buf_str(&all.frames, buf_view(&journal->pending[i].frames));
         all.last = journal->pending[i].last;
-        pending_deinit(&journal->pending[i]);
+        buf_deinit(&journal->pending[i].frames);
     }
 
     journal->pending_count = 0;
@@ -497,9 +504,9 @@ static void requeue_batch(struct journal *journal, struct journal_batch *batch)
     if (journal->segment_used)
         journal->segment++;
     journal->segment_used = false;
-    journal->segment_bytes = all.appended.n + all.proposed.n;
+    journal->segment_bytes = all.frames.n;
     struct pending *pending = pending_tail(journal);
-    pending_deinit(pending);
+    buf_deinit(&pending->frames);
     all.segment = journal->segment;
     *pending = all;
 }
@@ -508,7 +515,6 @@ void journal_done(struct journal *journal, struct journal_batch *batch)
 {
     ASSERT(journal->batch_outstanding);
     ASSERT(batch->journal == journal);
-    ASSERT(batch->written == (atomic_load(&batch->outcome) == BATCH_WRITTEN));
     journal->batch_outstanding = false;
     if (batch->written) {
         ASSERT(journal->buffered_bytes >= batch->bytes.n);
@@ -570,18 +576,6 @@ static bool check_segment_file(struct journal *journal, struct err *err)
                    exists ? "cut short" : "removed");
 }
 
-static bool create_segment(struct journal *journal, struct fs_file **file, struct err *err)
-{
-    const unsigned flags = FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE;
-    struct err first = { 0 };
-    if (journal->fs->open(journal->fs, buf_view(&journal->file_path), flags, file, &first))
-        return true;
-    if (first.code == ERR_NOT_FOUND) /* The directory has been removed, so create it again. */
-        return fs_mkdir_all(journal->fs, buf_view(&journal->dir), err) &&
-               journal->fs->open(journal->fs, buf_view(&journal->file_path), flags, file, err);
-    return err_copy(err, &first);
-}
-
 static bool truncate_torn_tail(struct journal *journal, struct err *err)
 {
     ASSERT(journal->file || !journal->torn); /* J3 */
@@ -607,7 +601,8 @@ static bool open_segment(struct journal *journal, uint64_t segment, struct err *
     buf_reset(&journal->file_path);
     segment_path(journal, segment, &journal->file_path);
     struct fs_file *file;
-    if (!create_segment(journal, &file, err))
+    const unsigned flags = FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE;
+    if (!journal->fs->open(journal->fs, buf_view(&journal->file_path), flags, &file, err))
         return false;
     journal->file = file;
     journal->file_segment = segment;
@@ -616,16 +611,7 @@ static bool open_segment(struct journal *journal, uint64_t segment, struct err *
     return true;
 }
 
-/* Marks the batch as written. Fails with ERR_CANCELLED if the owner has cancelled it. */
-static bool mark_written(struct journal_batch *batch, struct err *err)
-{
-    int expected = BATCH_PENDING;
-    return atomic_compare_exchange_strong(&batch->outcome, &expected, BATCH_WRITTEN) ||
-           err_set(err, ERR_CANCELLED, "the write timed out and was cancelled");
-}
-
-/* Appends a batch to its segment. After a failure or a cancellation, the bytes are removed again,
- * so that a rejected change is not replayed. */
+/* Appends a batch to its segment. After a failure, the bytes are removed again (J3). */
 static bool write_bytes(struct journal *journal, struct journal_batch *batch, bool sync,
                         struct err *err)
 {
@@ -648,7 +634,7 @@ static bool write_bytes(struct journal *journal, struct journal_batch *batch, bo
     }
     const struct str bytes = buf_view(first.n ? &first : &batch->bytes);
     bool ok = fs->write(fs, journal->file, journal->good_bytes, bytes.p, bytes.n, err) &&
-              (!sync || sync_all(journal, err)) && mark_written(batch, err);
+              (!sync || sync_all(journal, err));
     buf_deinit(&first);
     if (!ok) {
         struct err ignored; /* Truncate now if possible, and otherwise before the next write. */
@@ -668,20 +654,11 @@ static bool write_bytes(struct journal *journal, struct journal_batch *batch, bo
 static void write_reserve(struct journal *journal, struct journal_batch *batch)
 {
     struct buf frames = { 0 };
-    size_t used_before = journal->reserve.used_bytes;
     split_frames(journal, buf_view(&batch->bytes), &frames, /*others=*/NULL);
 
-    if (frames.n && reserve_append(&journal->reserve, buf_view(&frames))) {
-        int expected = BATCH_PENDING;
-        batch->reserved =
-            atomic_compare_exchange_strong(&batch->outcome, &expected, BATCH_RESERVED);
+    batch->reserved = frames.n == 0 || reserve_append(&journal->reserve, buf_view(&frames));
+    if (frames.n && batch->reserved)
         journal->reserve_until = batch->segment + 1;
-
-        /* The owner may have cancelled the batch meanwhile. Its records must then not be
-         * replayed. */
-        if (!batch->reserved)
-            reserve_truncate(&journal->reserve, used_before);
-    }
     buf_deinit(&frames);
 }
 
@@ -689,18 +666,13 @@ bool journal_write(struct journal *journal, struct journal_batch *batch, bool sy
 {
     ASSERT(batch->journal == journal);
     ASSERT(!batch->written);
-    ASSERT(batch->bytes.n >= FRAME_HEADER_BYTES && batch->appended_bytes <= batch->bytes.n);
+    ASSERT(batch->bytes.n >= FRAME_HEADER_BYTES);
 
-    /* A batch for a dropped segment needs no write, unless it has proposed records. */
-    if (batch->segment < journal->dropped && batch->appended_bytes == batch->bytes.n &&
-        mark_written(batch, err)) {
+    if (batch->segment < journal->dropped) {
         batch->written = true; /* A durable snapshot already covers these records. */
         return true;
     }
 
-    /* mark_written() fails for a cancelled batch, and is called only to set the error. */
-    if (atomic_load(&batch->outcome) == BATCH_CANCELLED)
-        return mark_written(batch, err);
     if (!write_bytes(journal, batch, sync, err)) {
         if (err->code == ERR_LIMIT && journal->options.reserve_bytes)
             write_reserve(journal, batch);
@@ -708,6 +680,42 @@ bool journal_write(struct journal *journal, struct journal_batch *batch, bool sy
     }
     batch->written = true;
     return true;
+}
+
+static bool ignore_record(void *arg, uint8_t type, struct str payload, struct err *err)
+{
+    (void)arg, (void)type, (void)payload, (void)err;
+    return true;
+}
+
+static bool segment_is_empty(const struct journal *journal, uint64_t segment)
+{
+    struct buf path = { 0 };
+    struct fs_stat status;
+    segment_path(journal, segment, &path);
+    const bool exists =
+        journal->fs->stat(journal->fs, buf_view(&path), &status, &(struct err){ 0 });
+    buf_deinit(&path);
+    return exists && status.size_bytes == 0;
+}
+
+bool journal_reopen(struct journal *journal, uint64_t *first_unused, struct err *err)
+{
+    close_file(journal);
+    struct segments found;
+    const bool ok =
+        list_segments(journal, &found, err) &&
+        open_reserve(journal, ignore_record, /*arg=*/NULL, &(struct journal_stats){ 0 }, err);
+
+    /* An empty segment of this process is reused, so that failing retries leave only one. */
+    *first_unused = 0;
+    if (found.count) {
+        const uint64_t last = found.numbers[found.count - 1];
+        const bool is_own = journal->file_path.n && journal->file_segment == last;
+        *first_unused = is_own && segment_is_empty(journal, last) ? last : last + 1;
+    }
+    mem_free(found.numbers);
+    return ok;
 }
 
 bool journal_sync(struct journal *journal, struct err *err)

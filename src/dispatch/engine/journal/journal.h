@@ -20,9 +20,8 @@
  * the next write. While writes fail, the buffer grows up to buffer_bytes_max, and then
  * journal_append() returns ERR_LIMIT. Recovery needs no restart.
  *
- * There are two kinds of records. An appended record describes a change that has already happened;
- * it is retried, in order and before newer records, until it is written. A proposed record
- * describes a change that depends on the write; it is discarded if its batch fails or is cancelled.
+ * A record describes a change that has already happened. It is retried, in order and before newer
+ * records, until it is written.
  *
  * Records of one type can be given reserved space in the file `reserve`. If a batch fails because
  * the disk is full, its records of that type are written and synced there. They are replayed after
@@ -42,7 +41,6 @@
 #include "base/fs.h"
 #include "base/str.h"
 
-#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -51,6 +49,10 @@
 
 struct journal;
 
+/* Receives each segment before its records are replayed, with the argument of the replay callback.
+ * path is valid only during the call. */
+typedef void journal_begin_segment(void *arg, struct str path, unsigned version);
+
 struct journal_options {
     size_t buffer_bytes_max;    /* The limit for unwritten bytes, or 0 for 256 MiB. */
     uint64_t segment_bytes_max; /* The size at which a new segment starts, or 0 for 64 MiB. */
@@ -58,9 +60,7 @@ struct journal_options {
     uint8_t reserve_type;       /* The type of the records that may use it. */
     uint8_t version;            /* The format version of new segments, or 0 to write none. */
 
-    /* Receives each segment before its records are replayed, with the argument of the replay
-     * callback. The strings are valid only during the call. May be NULL. */
-    void (*begin_segment)(void *arg, struct str path, struct str bytes, unsigned version);
+    journal_begin_segment *begin_segment; /* For journal_open(). May be NULL. */
 };
 
 struct journal_stats { /* Statistics of the replay. */
@@ -72,12 +72,22 @@ struct journal_stats { /* Statistics of the replay. */
  * set stops the replay and fails journal_open(). */
 typedef bool journal_replay(void *arg, uint8_t type, struct str payload, struct err *err);
 
-/* Opens or creates the journal in dir, which must exist, and replays it. dir is copied, fs is
- * borrowed, and options may be NULL. Call it before the threads start. It fails with a file system
- * error or the error from replay. *stats is filled in either case. */
-MUST_CHECK bool journal_open(struct journal **journal, struct fs *fs, struct str dir,
-                             const struct journal_options *options, journal_replay *replay,
-                             void *arg, struct journal_stats *stats, struct err *err);
+/* Creates a journal for dir without any I/O. dir is copied, fs is borrowed, and options may be
+ * NULL. Records can be appended at once, but written only after journal_open() or
+ * journal_resume(). */
+struct journal *journal_new(struct fs *fs, struct str dir, const struct journal_options *options);
+
+/* Replays and repairs the files in the directory, which must exist. Call it before the threads
+ * start. It fails with a file system error or the error from replay. *stats is filled in either
+ * case. */
+MUST_CHECK bool journal_open(struct journal *journal, journal_replay *replay, void *arg,
+                             struct journal_stats *stats, struct err *err);
+
+/* Replays the files without changing or mapping them, so another process may be writing, truncating
+ * and removing them. begin_segment receives each file before its records. Errors
+ * are as for journal_open(). It blocks, and may be called on any thread. */
+MUST_CHECK bool journal_read(const struct journal *journal, journal_begin_segment *begin_segment,
+                             journal_replay *replay, void *arg, struct err *err);
 
 /* Closes and frees the journal, which may be NULL. Buffered records are discarded. No batch may be
  * outstanding. */
@@ -93,12 +103,9 @@ bool journal_is_segment_name(struct str name);
 MUST_CHECK bool journal_append(struct journal *journal, uint8_t type, struct str payload,
                                uint64_t *ticket, struct err *err);
 
-/* Like journal_append(), but the record is discarded if its batch is not written. */
-MUST_CHECK bool journal_propose(struct journal *journal, uint8_t type, struct str payload,
-                                uint64_t *ticket, struct err *err);
-
-/* Discards the proposed records that are not yet part of a batch. */
-void journal_withdraw(struct journal *journal);
+/* Directs all buffered and later records to segments from first_unused on, which is the result of
+ * journal_reopen(). No batch may be outstanding. */
+void journal_resume(struct journal *journal, uint64_t first_unused);
 
 /* Directs later records to a new segment and returns its number. Records that are already buffered
  * still go to the old one. An empty current segment is reused. */
@@ -110,35 +117,31 @@ uint64_t journal_last_ticket(const struct journal *journal);
 
 struct journal_batch {
     struct journal *journal;
-
-    /* The frames of the appended records, followed by those of the proposed records. */
-    struct buf bytes;
-    size_t appended_bytes;
-    atomic_int outcome; /* Decided by journal_write() or journal_cancel(), whichever comes first. */
-    uint64_t segment;   /* The segment to write to. */
-    uint64_t last;      /* The ticket of the last record. */
-    bool written;       /* Set by journal_write() on success. */
-    bool reserved;      /* The batch failed, but its records of reserve_type are in the reserve. */
+    struct buf bytes; /* The frames. */
+    uint64_t segment; /* The segment to write to. */
+    uint64_t last;    /* The ticket of the last record. */
+    bool written;     /* Set by journal_write() on success. */
+    bool reserved;    /* The disk is full, but any records of reserve_type are in the reserve. */
 };
 
 /* Moves the buffered records of the oldest segment into *batch. Returns false if there are none or
  * a batch is outstanding. */
 bool journal_next_batch(struct journal *journal, struct journal_batch *batch);
 
-/* Cancels the outstanding batch. Returns true if journal_write() will fail and none of the batch
- * will be replayed, or false if it has already been written. */
-MUST_CHECK bool journal_cancel(struct journal_batch *batch);
-
 /* Returns the batch to the journal. If it was written, all tickets up to batch->last are in the
- * file. Otherwise its appended records go first into the next batch, and its proposed records are
- * discarded. Records that are in the reserve are not written again. */
+ * file. Otherwise its records go first into the next batch. Records that are in the reserve are not
+ * written again. */
 void journal_done(struct journal *journal, struct journal_batch *batch);
 
 /* Disk thread */
 
+/* Prepares to write to a directory that another process may have changed. It abandons the open
+ * segment, and sets *first_unused for journal_resume(). Fails with a file system error. */
+MUST_CHECK bool journal_reopen(struct journal *journal, uint64_t *first_unused, struct err *err);
+
 /* Appends the batch to its segment, opening the file if necessary, and syncs it if sync is set. On
- * failure, none of the batch will be replayed, except as batch->reserved reports: the segment is
- * truncated at once or before the next write. */
+ * failure, the segment is truncated at once or before the next write, and batch->reserved is set
+ * if the reserve has taken over. */
 MUST_CHECK bool journal_write(struct journal *journal, struct journal_batch *batch, bool sync,
                               struct err *err);
 
@@ -146,7 +149,7 @@ MUST_CHECK bool journal_write(struct journal *journal, struct journal_batch *bat
  * which data was lost. */
 MUST_CHECK bool journal_sync(struct journal *journal, struct err *err);
 
-/* Removes the segments with numbers below `segment`. A later batch of appended records for one of
+/* Removes the segments with numbers below `segment`. A later batch for one of
  * them counts as written. Files that remain after a failure are removed by the next call. The
  * reserve is emptied once all of its records belong to removed segments. */
 MUST_CHECK bool journal_drop(struct journal *journal, uint64_t segment, struct err *err);

@@ -119,6 +119,10 @@ static inline const char *describe_frame(struct str frames)
 /* Appends a description such as "journal write and sync: alerts, 2 x silence". */
 static inline void describe_disk_job(struct buf *out, const struct engine_job *job)
 {
+    if (job->kind == ENGINE_JOB_ATTACH) {
+        buf_c(out, "lock and read");
+        return;
+    }
     if (job->kind != ENGINE_JOB_WRITE) {
         buf_c(out, job->kind == ENGINE_JOB_SYNC ? "journal sync" : "snapshot write");
         return;
@@ -185,7 +189,8 @@ static inline void record_effect(const struct engine_effect *effect)
     case ENGINE_EFFECT_RESPONSE:
         fixture->responses++;
         if (effect->request->ok)
-            buf_c(out, "request succeeds");
+            buf_c(out, effect->request->is_unsaved ? "request succeeds with a warning"
+                                                   : "request succeeds");
         else
             buf_printf(out, "request fails: %s", effect->request->err->text);
         break;
@@ -357,6 +362,11 @@ static inline void repair_disk(void)
     memfs_set_faults(fixture->disk, NULL);
 }
 
+static inline bool disk_alert_is_due(void)
+{
+    return alert_engine_disk_alert_is_due(fixture->engine, now().mono);
+}
+
 /* Has the effect of a power failure on the disk. */
 static inline void lose_unsynced_data(void)
 {
@@ -401,7 +411,7 @@ static inline int tear_down_fixture(void **state)
     while (fixture->jobs_count)
         complete_disk_job();
     if (fixture->engine) {
-        alert_engine_reject_pending(fixture->engine);
+        alert_engine_complete_pending(fixture->engine);
         perform_effects();
     }
 
@@ -424,19 +434,14 @@ static inline void reset_fixture(void)
     set_up_fixture(NULL);
 }
 
-/* Creates an engine and opens its directory. The caller frees *engine even after a failure. */
-static inline bool open_engine(struct alert_engine **engine, const char *directory, struct err *err)
-{
-    const struct str owner = STR("process 7 on here\n");
-    *engine = alert_engine_new(&fixture->options, now().mono);
-    return alert_engine_open(*engine, memfs_fs(fixture->disk), str_c(directory), owner, now(), err);
-}
-
 static inline void start_engine_in(const char *directory)
 {
     struct err err = { 0 };
-    if (!open_engine(&fixture->engine, directory, &err))
-        fail_msg("%s", err.text);
+    struct storage_lock *lock =
+        storage_lock_new(memfs_fs(fixture->disk), str_c(directory), STR("process 7 on here\n"));
+    const bool has_lock = storage_lock_acquire(lock, &err);
+    fixture->engine = alert_engine_new(&fixture->options, now().mono);
+    alert_engine_open(fixture->engine, lock, has_lock ? NULL : &err, now());
     end_loop_iteration();
 }
 
@@ -600,7 +605,7 @@ static inline struct str returned_id(const struct api_call *call)
     return str_of(call->id, SILENCE_ID_TEXT);
 }
 
-/* Creates a silence, waits for its success, clears the effects and returns the ID. */
+/* Creates a silence, waits for the response, clears the effects and returns the ID. */
 static inline struct str create_silence(void)
 {
     struct api_call *call = request_new_silence();

@@ -366,26 +366,24 @@ static void stopping_engine_rejects_requests_and_writes_snapshot(void **state)
     assert_true(alert_engine_is_done(fixture->engine));
 }
 
-/* No write has completed. An alert is in effect once it is in memory, whereas a silence may be
- * confirmed only when it is on the disk. */
-static void shutdown_accepts_pending_alerts_and_rejects_silences(void **state)
+/* No write has completed. All changes are in effect, but the authors of silences are warned. */
+static void shutdown_completes_pending_requests(void **state)
 {
     (void)state;
     start_engine();
     struct str id = create_silence();
     request_silence_update(id);
-    const struct api_call *blocked = request_silence_expiry(id); /* It waits for the update. */
+    request_silence_expiry(id);
     fire_alert("A");
     clear_effects();
 
-    alert_engine_reject_pending(fixture->engine);
+    alert_engine_complete_pending(fixture->engine);
     perform_effects();
 
-    /* The responses are for the update, the alert and the expiry. */
-    EXPECT_EFFECTS("at 0 ms: request fails: the server is shutting down\n"
-                   "at 0 ms: request succeeds\n"
-                   "at 0 ms: request fails: the server is shutting down\n");
-    assert_int_equal(blocked->err.code, ERR_UNAVAILABLE);
+    /* The responses are for the update, the expiry and the alert. */
+    EXPECT_EFFECTS("at 0 ms: request succeeds with a warning\n"
+                   "at 0 ms: request succeeds with a warning\n"
+                   "at 0 ms: request succeeds\n");
 }
 
 /* Neither an empty post nor one whose alert is rejected adds a journal record, so neither waits for
@@ -468,7 +466,7 @@ int main(void)
         ENGINE_TEST(gauges_cover_all_stores),
         ENGINE_TEST(replicated_states_are_found_by_their_gossip_keys),
         ENGINE_TEST(stopping_engine_rejects_requests_and_writes_snapshot),
-        ENGINE_TEST(shutdown_accepts_pending_alerts_and_rejects_silences),
+        ENGINE_TEST(shutdown_completes_pending_requests),
         ENGINE_TEST(alerts_without_records_complete_immediately),
         ENGINE_TEST(standalone_node_queues_no_broadcasts),
         ENGINE_TEST(pending_effects_are_journaled_once_and_freed_on_reset),

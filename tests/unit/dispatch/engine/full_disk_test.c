@@ -13,17 +13,16 @@ static void start_engine_and_fill_disk(void)
     fill_disk();
 }
 
-/* Creates silences until one is rejected, and returns the number that were accepted. */
+/* Creates silences until one gets a warning, and returns the number that were saved. */
 static size_t fill_reserve(void)
 {
     for (size_t accepted = 0;; accepted++) {
         struct api_call *call = request_new_silence();
         finish_pending_work();
         assert_true(accepted < RESERVE_BYTES);
-        if (call->request.ok)
-            continue;
-        assert_non_null(strstr(call->err.text, "no space left"));
-        return accepted;
+        assert_true(call->request.ok);
+        if (call->request.is_unsaved)
+            return accepted;
     }
 }
 
@@ -62,7 +61,7 @@ static void silences_survive_restarts_on_a_full_disk(void **state)
 /* On a full disk, silences go to a preallocated reserve file until that is full too. A snapshot on
  * the repaired disk empties the reserve, so it accepts as many again. Both sets must survive a
  * power failure. */
-static void exhausted_reserve_rejects_until_a_snapshot_empties_it(void **state)
+static void exhausted_reserve_warns_until_a_snapshot_empties_it(void **state)
 {
     (void)state;
     start_engine_and_fill_disk();
@@ -75,7 +74,7 @@ static void exhausted_reserve_rejects_until_a_snapshot_empties_it(void **state)
     assert_int_equal(fill_reserve(), capacity);
 
     power_failure_on_full_disk();
-    assert_int_equal(silences_count(), 2 * capacity);
+    assert_int_equal(silences_count(), 2 * capacity + 1); /* The snapshot saved one more. */
 }
 
 static void peer_silence_is_written_to_the_reserve_once(void **state)
@@ -106,7 +105,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         ENGINE_TEST(silences_survive_restarts_on_a_full_disk),
-        ENGINE_TEST(exhausted_reserve_rejects_until_a_snapshot_empties_it),
+        ENGINE_TEST(exhausted_reserve_warns_until_a_snapshot_empties_it),
         ENGINE_TEST(peer_silence_is_written_to_the_reserve_once),
         ENGINE_TEST(full_disk_with_a_reserve_is_logged_as_such),
     };

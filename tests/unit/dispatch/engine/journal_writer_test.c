@@ -144,50 +144,54 @@ static void group_commit_waits_for_previous_batch_size(void **state)
             request_new_silence();
         stall_disk_for_ms(5);
 
-        EXPECT_EFFECTS(cases[i].expected);
+        assert_true(effects_contain(cases[i].expected));
     }
 }
 
-/* Each retry writes padding of the size that failed. After a recovery, a snapshot follows. */
+/* There is no reserve. Each retry writes the buffered records. After a recovery, a snapshot
+ * follows. */
 static void full_disk_is_logged_once_and_retried_each_second(void **state)
 {
     (void)state;
+    fixture->options.failure_buffer_bytes_max = 1000;
     start_standalone_engine();
 
     limit_free_disk_bytes(50); /* A small write would fit, but the silence does not. */
     request_new_silence();
     run_for_ms(2500);
-    EXPECT_EFFECTS("at 0 ms: journal write and sync: silence\n"
-                   "at 0 ms: log ERROR: Writing the journal failed; alerts are kept in memory, "
-                   "silences are rejected err=journal: write: no space left on device\n"
-                   "at 0 ms: request fails: journal: write: no space left on device\n"
-                   "at 1000 ms: journal write and sync: test padding\n"
-                   "at 2000 ms: journal write and sync: test padding\n");
-    expect_disk_error("writing to disk failed: journal: write: no space left on device");
+    EXPECT_EFFECTS("at 0 ms: silence created\n"
+                   "at 0 ms: journal write and sync: silence\n"
+                   "at 0 ms: log ERROR: Storage path is not writable; changes are kept in memory "
+                   "err=journal: write: no space left on device\n"
+                   "at 0 ms: request succeeds with a warning\n"
+                   "at 1000 ms: journal write and sync: silence\n"
+                   "at 2000 ms: journal write and sync: silence\n");
+    expect_disk_error("keeps silences only in memory: journal: write: no space left on device");
     assert_int_equal(counter_get(&alert_engine_stats(fixture->engine)->failures), 3);
 
     fire_alert("A");
     EXPECT_EFFECTS("at 2500 ms: alert A fires\n"
                    "at 2500 ms: request succeeds\n");
 
-    request_new_silence(); /* A silence request triggers its own write. */
+    request_new_silence();
     finish_pending_work();
-    EXPECT_EFFECTS("at 2500 ms: journal write and sync: alerts, silence\n"
-                   "at 2500 ms: request fails: journal: write: no space left on device\n");
+    EXPECT_EFFECTS("at 2500 ms: silence created\n"
+                   "at 2500 ms: request succeeds with a warning\n");
 
     repair_disk();
     run_for_ms(5000);
-    EXPECT_EFFECTS("at 3000 ms: journal write and sync: alerts, test padding\n"
+    EXPECT_EFFECTS("at 3000 ms: journal write and sync: silence, alerts, silence\n"
                    "at 3000 ms: log INFO: Journal writes have recovered waiting_bytes=0\n"
                    "at 3000 ms: snapshot write\n");
     expect_no_disk_error();
-    assert_int_equal(counter_get(&alert_engine_stats(fixture->engine)->failures), 4);
+    assert_int_equal(counter_get(&alert_engine_stats(fixture->engine)->failures), 3);
 }
 
 /* The engine tests a failed disk by writing padding of the size that failed, but at most 64 KiB. */
 static void retry_after_large_failed_write_has_64_kib_of_padding(void **state)
 {
     (void)state;
+    fixture->options.reserve_bytes = 200000; /* The silence leaves the buffer. */
     start_engine();
 
     limit_free_disk_bytes(1000);
@@ -199,36 +203,56 @@ static void retry_after_large_failed_write_has_64_kib_of_padding(void **state)
     assert_int_equal(fixture->jobs[0]->batch.bytes.n, FRAME_HEADER_BYTES + 64 * 1024);
 }
 
-/* The write of the first silence fails while a second silence and an alert wait behind it. The
- * alert succeeds at once, because it is in memory. The second silence succeeds with the next write,
- * and a snapshot follows the recovery. */
-static void silence_after_failed_batch_gets_its_own_write(void **state)
+/* The write of the first silence fails while a second silence and an alert wait behind it. */
+static void failed_write_completes_all_waiting_requests(void **state)
 {
     (void)state;
     start_engine();
 
     memfs_set_faults(fixture->disk, &(struct memfs_faults){ .fail_write_at = 1 });
-    const struct api_call *first = request_new_silence();
-    const struct api_call *second = request_new_silence();
-    const struct api_call *alert = fire_alert("A");
-    complete_disk_job();
-    assert_int_equal(fixture->responses, 2);
-    assert_false(first->request.ok);
-    assert_true(alert->request.ok);
-
+    request_new_silence();
+    request_new_silence();
+    fire_alert("A");
     clear_effects();
-    finish_pending_work();
-    EXPECT_EFFECTS("at 0 ms: log INFO: Journal writes have recovered waiting_bytes=0\n"
-                   "at 0 ms: silence created\n"
-                   "at 0 ms: broadcast silences\n"
-                   "at 0 ms: request succeeds\n"
-                   "at 0 ms: snapshot write\n");
-    assert_true(second->request.ok);
+    complete_disk_job();
+
+    EXPECT_EFFECTS("at 0 ms: log ERROR: Storage path is not writable; changes are kept in memory "
+                   "err=journal: write: input/output error\n"
+                   "at 0 ms: request succeeds with a warning\n"
+                   "at 0 ms: request succeeds with a warning\n"
+                   "at 0 ms: request succeeds\n");
+    assert_true(disk_alert_is_due());
 }
 
-/* After a failed sync, the engine tests the disk every second by writing padding, and writes a
- * snapshot once that succeeds. The first retry fails because the segment is no longer trusted. The
- * second uses a new one. */
+/* Alerts have filled the failure buffer, which must not keep silences out of the reserve. */
+static void full_disk_warns_only_when_the_reserve_is_used_up(void **state)
+{
+    (void)state;
+    fixture->options.reserve_bytes = 1000;
+    start_engine();
+    fill_disk();
+    fire_alerts(8);
+    run_for_ms(2000);
+
+    size_t saved = 0;
+    for (;; saved++) {
+        assert_false(disk_alert_is_due());
+        const struct api_call *call = request_new_silence();
+        run_for_ms(1500);
+        assert_true(call->request.ok);
+        if (call->request.is_unsaved)
+            break;
+    }
+    assert_true(saved > 1 && disk_alert_is_due());
+    assert_int_equal(silences_count(), saved + 1);
+
+    lose_unsynced_data();
+    crash_and_restart();
+    assert_int_equal(silences_count(), saved);
+}
+
+/* After a failed sync, it is unknown which records were lost. The engine reads the directory,
+ * tests a new segment, and writes a snapshot. */
 static void failed_sync_is_recovered_by_snapshot(void **state)
 {
     (void)state;
@@ -240,12 +264,12 @@ static void failed_sync_is_recovered_by_snapshot(void **state)
     memfs_set_faults(fixture->disk, &(struct memfs_faults){ .fail_sync_at = 1 });
     run_for_ms(10000);
     EXPECT_EFFECTS("at 1000 ms: journal sync\n"
-                   "at 1000 ms: log ERROR: Writing the journal failed; alerts are kept in memory, "
-                   "silences are rejected err=journal: sync: input/output error\n"
+                   "at 1000 ms: log ERROR: Storage path is not writable; changes are kept in "
+                   "memory err=journal: sync: input/output error\n"
+                   "at 2000 ms: lock and read\n"
                    "at 2000 ms: journal write and sync: test padding\n"
-                   "at 3000 ms: journal write and sync: test padding\n"
-                   "at 3000 ms: log INFO: Journal writes have recovered waiting_bytes=0\n"
-                   "at 3000 ms: snapshot write\n");
+                   "at 2000 ms: log INFO: Journal writes have recovered waiting_bytes=0\n"
+                   "at 2000 ms: snapshot write\n");
 
     lose_unsynced_data();
     memfs_put(fixture->disk, STR("copy/alerts"), file_contents("data/alerts"));
@@ -262,7 +286,7 @@ static void requests_time_out_after_4_seconds_on_stalled_disk(void **state)
 {
     (void)state;
     start_standalone_engine();
-    const struct api_call *first_silence = request_new_silence();
+    request_new_silence();
     stall_disk_for_ms(999);
     expect_no_disk_error();
     fire_alert("A");
@@ -271,13 +295,12 @@ static void requests_time_out_after_4_seconds_on_stalled_disk(void **state)
 
     stall_disk_for_ms(3501);
 
-    /* Both silences fail. The alert succeeds, because it is in memory. */
-    EXPECT_EFFECTS("at 1000 ms: log WARN: Disk is unresponsive, silence requests are delayed and "
-                   "may be rejected seconds=1\n"
-                   "at 4000 ms: request fails: the disk has been unresponsive for 4 s\n"
-                   "at 4000 ms: request succeeds\n"
-                   "at 4000 ms: request fails: the disk has been unresponsive for 4 s\n");
-    assert_int_equal(first_silence->err.code, ERR_IO);
+    EXPECT_EFFECTS(
+        "at 1000 ms: log WARN: Disk is unresponsive, silence requests are delayed seconds=1\n"
+        "at 4000 ms: request succeeds with a warning\n"
+        "at 4000 ms: request succeeds\n"
+        "at 4000 ms: request succeeds with a warning\n");
+    assert_true(disk_alert_is_due());
     expect_disk_error("the disk is unresponsive");
     assert_true(stalled_seconds() == 4.5);
 }
@@ -294,45 +317,41 @@ static void start_engine_and_time_out_requests(void)
     clear_effects();
 }
 
-/* The disk has hung for 4500 ms, and earlier requests have timed out. A new silence fails at once,
- * because it must be durable. A new alert succeeds at once from memory. */
+/* The disk has hung for 4500 ms, and earlier requests have timed out. */
 static void requests_after_a_timeout_do_not_wait_for_the_disk(void **state)
 {
     (void)state;
     start_engine_and_time_out_requests();
 
     request_new_silence();
-    EXPECT_EFFECTS("at 4500 ms: request fails: the disk is unresponsive\n");
+    EXPECT_EFFECTS("at 4500 ms: silence created\n"
+                   "at 4500 ms: request succeeds with a warning\n");
 
     fire_alert("B");
     EXPECT_EFFECTS("at 4500 ms: alert B fires\n"
                    "at 4500 ms: request succeeds\n");
 }
 
-/* During a stall of 4500 ms, two silences have failed and alert A was accepted in memory. After the
- * disk recovers, a restart must find the alerts A and B, and only the silence that was created
- * later. */
-static void recovery_from_a_stall_saves_alerts_but_no_failed_silence(void **state)
+static void alert_about_a_stall_lasts_until_its_changes_are_synced(void **state)
 {
     (void)state;
     start_engine_and_time_out_requests();
     fire_alert("B");
-    clear_effects();
 
-    run_for_ms(3000);
-    EXPECT_EFFECTS("at 4500 ms: journal write and sync: 2 x alerts, test padding\n"
-                   "at 4500 ms: log INFO: Journal writes have recovered waiting_bytes=0\n"
-                   "at 4500 ms: snapshot write\n");
+    complete_disk_job(); /* The first silence. */
+    assert_true(disk_alert_is_due());
+    run_for_ms(2);
+    assert_false(disk_alert_is_due());
     expect_no_disk_error();
     assert_true(stalled_seconds() == 0);
 
-    create_silence();
+    lose_unsynced_data();
     crash_and_restart();
-    assert_int_equal(silences_count(), 1);
+    assert_int_equal(silences_count(), 2);
     assert_int_equal(alerts_count(), 2);
 }
 
-static void slow_disk_is_logged_without_rejecting_requests(void **state)
+static void slow_disk_confirms_after_the_sync_without_a_warning(void **state)
 {
     (void)state;
     start_engine();
@@ -340,33 +359,28 @@ static void slow_disk_is_logged_without_rejecting_requests(void **state)
     request_new_silence();
     stall_disk_for_ms(2500);
     assert_int_equal(next_step_ms(), 2750); /* A stall is checked every 250 ms. */
+    assert_false(disk_alert_is_due());
 
     run_for_ms(5000);
-    EXPECT_EFFECTS("at 0 ms: journal write and sync: silence\n"
-                   "at 1000 ms: log WARN: Disk is unresponsive, silence requests are delayed and "
-                   "may be rejected seconds=1\n"
-                   "at 2500 ms: log INFO: Disk is responsive again seconds=2.5\n"
-                   "at 2500 ms: silence created\n"
-                   "at 2500 ms: broadcast silences\n"
-                   "at 2500 ms: request succeeds\n");
+    EXPECT_EFFECTS(
+        "at 0 ms: silence created\n"
+        "at 0 ms: broadcast silences\n"
+        "at 0 ms: journal write and sync: silence\n"
+        "at 1000 ms: log WARN: Disk is unresponsive, silence requests are delayed seconds=1\n"
+        "at 2500 ms: log INFO: Disk is responsive again seconds=2.5\n"
+        "at 2500 ms: request succeeds\n");
     expect_no_disk_error();
 }
 
-/* The silence is on the disk, but the engine learns that only after the 4 s timeout. A restart
- * would restore the silence, so the request must not fail. */
-static void written_request_succeeds_despite_late_completion(void **state)
+static void hanging_write_raises_the_alert_without_a_request(void **state)
 {
     (void)state;
     start_engine();
+    receive_from_peer(NFLOG_KEY, encode_nflog_entries(1));
 
-    const struct api_call *call = request_new_silence();
-    struct engine_job *job = perform_disk_job();
-    stall_disk_for_ms(6000);
-    assert_int_equal(fixture->responses, 0);
+    stall_disk_for_ms(5000);
 
-    alert_engine_job_done(fixture->engine, now(), job);
-    end_loop_iteration();
-    assert_true(call->request.ok);
+    assert_true(disk_alert_is_due());
 }
 
 /* When the older of two hanging disk jobs completes, the disk stays unresponsive only if the other
@@ -394,13 +408,13 @@ static void disk_is_stalled_while_any_job_is_a_second_old(void **state)
     }
 }
 
-static void blocked_request_timeout_counts_from_submission(void **state)
+static void queued_request_timeout_counts_from_submission(void **state)
 {
     (void)state;
     start_engine();
     const struct str id = create_silence();
 
-    /* Changes of one silence wait for each other, so the second reaches the disk at 900 ms. */
+    /* The first change occupies the disk, so the others reach the disk at 900 ms. */
     request_silence_update(id);
     request_silence_update(id);
     request_silence_expiry(id);
@@ -410,10 +424,10 @@ static void blocked_request_timeout_counts_from_submission(void **state)
     stall_disk_for_ms(4000);
 
     /* A stall is checked every 250 ms, and 4150 ms is the first check after the timeout of 4 s. */
-    EXPECT_EFFECTS("at 1900 ms: log WARN: Disk is unresponsive, silence requests are delayed and "
-                   "may be rejected seconds=1\n"
-                   "at 4150 ms: request fails: the disk has been unresponsive for 3 s\n"
-                   "at 4150 ms: request fails: the disk is unresponsive\n");
+    EXPECT_EFFECTS(
+        "at 1900 ms: log WARN: Disk is unresponsive, silence requests are delayed seconds=1\n"
+        "at 4150 ms: request succeeds with a warning\n"
+        "at 4150 ms: request succeeds with a warning\n");
 }
 
 /* Receives one notification log entry, whose write stalls, and then five more. The failure buffer
@@ -529,17 +543,16 @@ static void probe_finds_a_full_disk_and_leaves_retries_to_the_timer(void **state
     probe_disk();
     run_for_ms(100);
     EXPECT_EFFECTS("at 10000 ms: journal write and sync: test padding\n"
-                   "at 10000 ms: log ERROR: Writing the journal failed; alerts are kept in memory, "
-                   "silences are rejected err=journal: write: no space left on device\n");
+                   "at 10000 ms: log ERROR: Storage path is not writable; changes are kept in "
+                   "memory err=journal: write: no space left on device\n");
 
     probe_disk();
     run_for_ms(100);
     EXPECT_NO_EFFECTS();
 }
 
-/* Only 20 bytes of the silence's record fit on the disk. The request fails, and the silence must
- * not appear, even after the disk has recovered and the engine has restarted. */
-static void partly_written_silence_is_never_applied(void **state)
+/* Only 20 bytes of the silence's record fit on the disk. */
+static void partly_written_silence_is_saved_after_recovery(void **state)
 {
     (void)state;
     start_engine();
@@ -547,23 +560,19 @@ static void partly_written_silence_is_never_applied(void **state)
 
     const struct api_call *call = request_new_silence();
     complete_disk_job();
-    assert_false(call->request.ok);
-    assert_int_equal(call->err.code, ERR_IO);
-    assert_int_equal(silences_count(), 0);
-    assert_int_equal(fixture->broadcasts, 0);
+    assert_true(call->request.ok && call->request.is_unsaved);
+    assert_int_equal(fixture->broadcasts, 1);
     assert_true(alert_engine_disk_error(fixture->engine).n > 0);
 
     run_for_ms(5000);
     repair_disk();
     run_for_ms(3000);
     expect_no_disk_error();
-    assert_string_equal(
-        fixture->log.p,
-        "Writing the journal failed; alerts are kept in memory, silences are rejected\n"
-        "Journal writes have recovered\n");
+    assert_string_equal(fixture->log.p, "Storage path is not writable; changes are kept in memory\n"
+                                        "Journal writes have recovered\n");
 
     crash_and_restart();
-    assert_int_equal(silences_count(), 0);
+    assert_int_equal(silences_count(), 1);
 }
 
 /* A snapshot starts while silences are being written. They end up in different segments, and all
@@ -576,9 +585,9 @@ static void every_segment_with_a_silence_is_synced(void **state)
     fixture->now_ms = MAINTENANCE_MS - 5;
     const struct api_call *first = request_new_silence(); /* It is being written. */
     const struct api_call *second = request_new_silence();
-    stall_disk_for_ms(20); /* The snapshot starts a new segment and waits for both. */
+    stall_disk_for_ms(20); /* The snapshot starts a new segment. */
     const struct api_call *third = request_new_silence();
-    for (int i = 0; i < 3; i++)
+    while (fixture->jobs_count)
         complete_disk_job();
     assert_true(first->request.ok);
     assert_true(second->request.ok);
@@ -595,16 +604,16 @@ static void expect_one_failure_and_then_a_snapshot(void)
     /* A record that follows the damage could not be replayed. */
     const struct api_call *call = request_new_silence();
     complete_disk_job();
-    assert_false(call->request.ok);
+    assert_true(call->request.is_unsaved);
 
     run_for_ms(3000);
     expect_no_disk_error();
 
     crash_and_restart();
-    assert_int_equal(silences_count(), 1);
+    assert_int_equal(silences_count(), 2);
 }
 
-/* Another program deletes the data directory. The next silence request fails, and a snapshot then
+/* Another program deletes the data directory. The next write fails, and a snapshot then
  * saves the first silence again from memory. */
 static void removed_directory_is_written_again(void **state)
 {
@@ -617,7 +626,7 @@ static void removed_directory_is_written_again(void **state)
     expect_one_failure_and_then_a_snapshot();
 }
 
-/* Another program overwrites the segment that has the silence. The next silence request fails, and
+/* Another program overwrites the segment that has the silence. The next write fails, and
  * a snapshot then saves the first silence again from memory. */
 static void truncated_segment_is_replaced_by_a_snapshot(void **state)
 {
@@ -643,13 +652,13 @@ static void limit_journal_buffer_bytes(size_t bytes)
     struct journal_stats stats;
     struct err err;
     journal_close(fixture->engine->journal);
-    assert_true(journal_open(&fixture->engine->journal, memfs_fs(fixture->disk), STR("data"),
-                             &options, ignore_record, NULL, &stats, &err));
+    fixture->engine->journal = journal_new(memfs_fs(fixture->disk), STR("data"), &options);
+    assert_true(journal_open(fixture->engine->journal, ignore_record, NULL, &stats, &err));
 }
 
 /* The first of three 49-byte entries fills the journal's buffer. The other two and the alert stay
- * in memory until a snapshot saves them. The silence must be durable first, so it is rejected. */
-static void full_journal_rejects_silences_and_triggers_snapshot(void **state)
+ * in memory until a snapshot saves them. So does the silence. */
+static void full_journal_warns_and_triggers_snapshot(void **state)
 {
     (void)state;
     start_standalone_engine();
@@ -665,9 +674,9 @@ static void full_journal_rejects_silences_and_triggers_snapshot(void **state)
     EXPECT_EFFECTS("at 0 ms: alert A fires\n"
                    "at 0 ms: request succeeds\n");
 
-    assert_int_equal(request_new_silence()->err.code, ERR_IO);
-    EXPECT_EFFECTS(
-        "at 0 ms: request fails: journal: buffer is full, 49 bytes are waiting to be written\n");
+    request_new_silence();
+    EXPECT_EFFECTS("at 0 ms: silence created\n"
+                   "at 0 ms: request succeeds with a warning\n");
 
     run_for_ms(10);
     EXPECT_EFFECTS("at 0 ms: log INFO: Journal writes have recovered waiting_bytes=0\n"
@@ -676,7 +685,7 @@ static void full_journal_rejects_silences_and_triggers_snapshot(void **state)
     crash_and_restart();
     assert_int_equal(nflog_entries_count(), 3);
     assert_int_equal(alerts_count(), 1);
-    assert_int_equal(silences_count(), 0);
+    assert_int_equal(silences_count(), 1);
 }
 
 /* A write fails on a full disk, and its retry hangs from 1000 ms to 4000 ms. The engine reports the
@@ -691,14 +700,14 @@ static void disk_error_lasts_until_failure_and_stall_end(void **state)
     run_for_ms(999);
     clear_effects();
     stall_disk_for_ms(3001); /* Only one test write starts, however long it takes. */
-    EXPECT_EFFECTS("at 1000 ms: journal write and sync: test padding\n"
-                   "at 2000 ms: log WARN: Disk is unresponsive, silence requests are delayed and "
-                   "may be rejected seconds=1\n");
+    EXPECT_EFFECTS(
+        "at 1000 ms: journal write and sync: silence\n"
+        "at 2000 ms: log WARN: Disk is unresponsive, silence requests are delayed seconds=1\n");
     expect_disk_error("the disk is unresponsive");
 
     complete_disk_job();
     EXPECT_EFFECTS("at 4000 ms: log INFO: Disk is responsive again seconds=3\n");
-    expect_disk_error("writing to disk failed: journal: write: no space left on device");
+    expect_disk_error("keeps silences only in memory: journal: write: no space left on device");
 }
 
 /* The periodic sync hangs from 1000 ms to 3500 ms. The post of B needs only a write and succeeds.
@@ -716,34 +725,14 @@ static void stalled_sync_is_not_repeated_and_blocks_no_request(void **state)
     fire_alert("B");
     clear_effects();
     run_for_ms(2500);
-    EXPECT_EFFECTS("at 1000 ms: request succeeds\n"
-                   "at 2000 ms: log WARN: Disk is unresponsive, silence requests are delayed and "
-                   "may be rejected seconds=1\n");
+    EXPECT_EFFECTS(
+        "at 1000 ms: request succeeds\n"
+        "at 2000 ms: log WARN: Disk is unresponsive, silence requests are delayed seconds=1\n");
 
     fixture->jobs[fixture->jobs_count++] = sync;
     run_for_ms(1000);
     EXPECT_EFFECTS("at 3500 ms: log INFO: Disk is responsive again seconds=2.5\n"
                    "at 4000 ms: journal sync\n");
-}
-
-/* Both requests reach the 4 s timeout on a stalled disk: the alert is accepted in memory, and the
- * silence fails. The write after the recovery must have the alert but not the silence. */
-static void timed_out_records_are_not_written_after_recovery(void **state)
-{
-    (void)state;
-    start_standalone_engine();
-
-    fire_alert("A");
-    request_new_silence();
-    stall_disk_for_ms(4000);
-    assert_int_equal(fixture->responses, 2);
-    assert_int_equal(request_silence_expiry(STR("any"))->err.code, ERR_IO);
-
-    clear_effects();
-    finish_pending_work();
-    EXPECT_EFFECTS("at 4000 ms: journal write and sync: alerts, test padding\n"
-                   "at 4000 ms: log INFO: Journal writes have recovered waiting_bytes=0\n"
-                   "at 4000 ms: snapshot write\n");
 }
 
 int main(void)
@@ -756,28 +745,28 @@ int main(void)
         ENGINE_TEST(group_commit_waits_for_previous_batch_size),
         ENGINE_TEST(full_disk_is_logged_once_and_retried_each_second),
         ENGINE_TEST(retry_after_large_failed_write_has_64_kib_of_padding),
-        ENGINE_TEST(silence_after_failed_batch_gets_its_own_write),
+        ENGINE_TEST(failed_write_completes_all_waiting_requests),
+        ENGINE_TEST(full_disk_warns_only_when_the_reserve_is_used_up),
         ENGINE_TEST(failed_sync_is_recovered_by_snapshot),
         ENGINE_TEST(requests_time_out_after_4_seconds_on_stalled_disk),
         ENGINE_TEST(requests_after_a_timeout_do_not_wait_for_the_disk),
-        ENGINE_TEST(recovery_from_a_stall_saves_alerts_but_no_failed_silence),
-        ENGINE_TEST(slow_disk_is_logged_without_rejecting_requests),
-        ENGINE_TEST(written_request_succeeds_despite_late_completion),
+        ENGINE_TEST(alert_about_a_stall_lasts_until_its_changes_are_synced),
+        ENGINE_TEST(slow_disk_confirms_after_the_sync_without_a_warning),
+        ENGINE_TEST(hanging_write_raises_the_alert_without_a_request),
         ENGINE_TEST(disk_is_stalled_while_any_job_is_a_second_old),
-        ENGINE_TEST(blocked_request_timeout_counts_from_submission),
+        ENGINE_TEST(queued_request_timeout_counts_from_submission),
         ENGINE_TEST(failure_buffer_accepts_a_record_that_just_fits),
         ENGINE_TEST(records_beyond_the_failure_buffer_are_saved_by_a_snapshot),
         ENGINE_TEST(post_waits_for_stalled_disk_only_if_its_record_is_buffered),
         ENGINE_TEST(idle_disk_is_probed_with_one_byte_after_ten_seconds),
         ENGINE_TEST(probe_finds_a_full_disk_and_leaves_retries_to_the_timer),
-        ENGINE_TEST(partly_written_silence_is_never_applied),
+        ENGINE_TEST(partly_written_silence_is_saved_after_recovery),
         ENGINE_TEST(every_segment_with_a_silence_is_synced),
         ENGINE_TEST(removed_directory_is_written_again),
         ENGINE_TEST(truncated_segment_is_replaced_by_a_snapshot),
-        ENGINE_TEST(full_journal_rejects_silences_and_triggers_snapshot),
+        ENGINE_TEST(full_journal_warns_and_triggers_snapshot),
         ENGINE_TEST(disk_error_lasts_until_failure_and_stall_end),
         ENGINE_TEST(stalled_sync_is_not_repeated_and_blocks_no_request),
-        ENGINE_TEST(timed_out_records_are_not_written_after_recovery),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

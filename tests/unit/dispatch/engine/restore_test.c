@@ -523,17 +523,18 @@ static void uncompilable_silence_is_logged(void **state)
 
 /* ---- The storage directory ---- */
 
-static void expect_new_engine_to_fail(enum err_code code, const char *text)
+static void expect_lock_conflict(const char *text)
 {
-    struct alert_engine *engine;
+    struct storage_lock *lock =
+        storage_lock_new(memfs_fs(fixture->disk), STR("data/"), STR("second"));
     struct err err = { 0 };
-    assert_false(open_engine(&engine, "data/", &err));
+    assert_false(storage_lock_acquire(lock, &err));
     assert_string_equal(err.text, text);
-    assert_int_equal(err.code, code);
-    alert_engine_free(engine);
+    assert_int_equal(err.code, ERR_CONFLICT);
+    storage_lock_free(lock);
 }
 
-static void unreadable_file_fails_startup(void **state)
+static void unreadable_file_makes_the_disk_unusable_until_repaired(void **state)
 {
     (void)state;
     /* Each path creates a directory where the engine expects a file. */
@@ -553,21 +554,28 @@ static void unreadable_file_fails_startup(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         reset_fixture();
         memfs_put(fixture->disk, str_c(cases[i].path), STR_EMPTY);
-        expect_new_engine_to_fail(ERR_IO, cases[i].error);
+        start_engine();
+        assert_true(effects_contain(cases[i].error));
+        assert_true(request_new_silence()->request.is_unsaved && disk_alert_is_due());
+
+        const struct str obstacle = fs_dir_of(str_c(cases[i].path));
+        assert_true(fs_remove_tree(memfs_fs(fixture->disk), obstacle, &(struct err){ 0 }));
+        run_for_ms(2000);
+        assert_false(disk_alert_is_due());
+        crash_and_restart();
+        assert_int_equal(silences_count(), 1);
     }
 }
 
 /* The fixture's engine writes "process 7 on here" to the lock file. Nothing of the longer name of
  * an earlier owner may remain in the error message. */
-static void second_engine_fails_and_names_the_owner_of_the_directory(void **state)
+static void second_lock_fails_and_names_the_owner_of_the_directory(void **state)
 {
     (void)state;
     memfs_put(fixture->disk, STR("data/tocsin.lock"),
               STR("a process before, with a longer name\n"));
     start_engine();
-    expect_new_engine_to_fail(
-        ERR_CONFLICT,
-        "storage path \"data/\" is in use by process 7 on here; each process needs one of its own");
+    expect_lock_conflict("storage path \"data/\" is in use by process 7 on here");
 }
 
 static void full_disk_does_not_fail_startup(void **state)
@@ -579,14 +587,12 @@ static void full_disk_does_not_fail_startup(void **state)
     assert_true(str_contains(alert_engine_disk_error(fixture->engine), STR("no space left")));
 
     /* The lock holds although the owner's name could not be written. */
-    expect_new_engine_to_fail(
-        ERR_CONFLICT,
-        "storage path \"data/\" is in use by another process; each process needs one of its own");
+    expect_lock_conflict("storage path \"data/\" is in use by another process");
 
     repair_disk();
     clear_effects();
     run_for_ms(2500);
-    EXPECT_EFFECTS("at 1000 ms: journal write and sync: timestamp, test padding\n"
+    EXPECT_EFFECTS("at 1000 ms: journal write and sync: timestamp\n"
                    "at 1000 ms: log INFO: Journal writes have recovered waiting_bytes=0\n"
                    "at 1000 ms: snapshot write\n");
 }
@@ -603,8 +609,6 @@ static bool reports_memory_only(void)
     return gauge_get(&alert_engine_stats(fixture->engine)->memory_only) == 1;
 }
 
-/* If the directory is unwritable from the start, the engine runs in memory only, and does not
- * reject silences as it does after a later failure. */
 static void unwritable_directory_accepts_and_broadcasts_silences(void **state)
 {
     (void)state;
@@ -631,6 +635,8 @@ static void repaired_directory_has_all_silences_when_warning_ends(void **state)
 
     repair_disk();
     stall_disk_for_ms(ENGINE_SYNC_INTERVAL_MS);
+    complete_disk_job(); /* The directory is read. */
+    stall_disk_for_ms(0);
     complete_disk_job(); /* The test write succeeds. */
     assert_true(reports_memory_only());
 
@@ -640,28 +646,21 @@ static void repaired_directory_has_all_silences_when_warning_ends(void **state)
     assert_int_equal(silences_count(), 1);
 }
 
-/* The engine accepts silences in memory only while its directory has never been writable. After the
- * repair, a silence that cannot be written fails as usual. */
-static void repaired_directory_rejects_silences_if_it_fails_again(void **state)
+static void directory_is_created_as_soon_as_that_is_possible(void **state)
 {
     (void)state;
-    start_engine_on_unwritable_disk();
-    repair_disk();
+    memfs_put(fixture->disk, STR("a"), STR("a file"));
+    start_engine_in("a/b");
+    create_silence();
+    assert_true(disk_alert_is_due());
+
+    assert_true(fs_remove_tree(memfs_fs(fixture->disk), STR("a"), &(struct err){ 0 }));
     run_for_ms(2000);
 
-    fill_disk();
-    const struct api_call *call = request_new_silence();
-    finish_pending_work();
-
-    assert_false(call->request.ok);
-}
-
-static void file_in_place_of_the_directory_fails_startup(void **state)
-{
-    (void)state;
-    memfs_put(fixture->disk, STR("data"), STR("a file"));
-    expect_new_engine_to_fail(ERR_CONFLICT,
-                              "storage path \"data/\" cannot be written: mkdir data: file exists");
+    lose_unsynced_data();
+    crash_engine();
+    start_engine_in("a/b");
+    assert_int_equal(silences_count(), 1);
 }
 
 static bool fail_to_lock(struct fs *fs, struct fs_file *file, struct err *err)
@@ -671,13 +670,12 @@ static bool fail_to_lock(struct fs *fs, struct fs_file *file, struct err *err)
     return err_set(err, ERR_IO, "no locks available");
 }
 
-static void file_system_without_locks_is_used_with_a_warning(void **state)
+static void file_system_without_locks_is_used(void **state)
 {
     (void)state;
     memfs_fs(fixture->disk)->lock = fail_to_lock;
     start_engine();
-    EXPECT_EFFECTS("at 0 ms: log WARN: File system does not support locks, the storage path is not "
-                   "protected from a second process err=no locks available\n");
+    assert_int_equal(alert_engine_disk_error(fixture->engine).n, 0);
 }
 
 static void new_directory_survives_power_failure(void **state)
@@ -752,9 +750,7 @@ static void lock_file_of_another_user_can_be_locked(void **state)
     real_fs = *memfs_fs(fixture->disk);
     memfs_fs(fixture->disk)->open = deny_writing_the_lock_file;
     start_engine();
-    expect_new_engine_to_fail(
-        ERR_CONFLICT,
-        "storage path \"data/\" is in use by root; each process needs one of its own");
+    expect_lock_conflict("storage path \"data/\" is in use by root");
 }
 
 /* A marker records that a group has notified the resolution of an alert. All markers must survive a
@@ -809,14 +805,13 @@ int main(void)
         ENGINE_TEST(files_of_an_older_version_are_loaded),
         ENGINE_TEST(files_of_a_newer_version_are_kept_and_yield_only_silences),
         ENGINE_TEST(uncompilable_silence_is_logged),
-        ENGINE_TEST(unreadable_file_fails_startup),
-        ENGINE_TEST(second_engine_fails_and_names_the_owner_of_the_directory),
+        ENGINE_TEST(unreadable_file_makes_the_disk_unusable_until_repaired),
+        ENGINE_TEST(second_lock_fails_and_names_the_owner_of_the_directory),
         ENGINE_TEST(full_disk_does_not_fail_startup),
         ENGINE_TEST(unwritable_directory_accepts_and_broadcasts_silences),
         ENGINE_TEST(repaired_directory_has_all_silences_when_warning_ends),
-        ENGINE_TEST(repaired_directory_rejects_silences_if_it_fails_again),
-        ENGINE_TEST(file_in_place_of_the_directory_fails_startup),
-        ENGINE_TEST(file_system_without_locks_is_used_with_a_warning),
+        ENGINE_TEST(directory_is_created_as_soon_as_that_is_possible),
+        ENGINE_TEST(file_system_without_locks_is_used),
         ENGINE_TEST(new_directory_survives_power_failure),
         ENGINE_TEST(parent_directories_are_synced_as_far_as_permitted),
         ENGINE_TEST(lock_file_of_another_user_can_be_locked),

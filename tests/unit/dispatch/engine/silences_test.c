@@ -1,4 +1,4 @@
-/* Tests that silence requests are planned, written, and only then applied. */
+/* Tests that silence requests are applied at once, and confirmed after the sync. */
 #include "unit/dispatch/engine/engine_fixture.h"
 
 static void expect_last_broadcast_has_silence(struct str id)
@@ -17,19 +17,19 @@ static struct api_call *request_silence_replacement(struct str id)
     return submit_request(call);
 }
 
-static void silence_takes_effect_only_after_it_is_synced(void **state)
+static void silence_is_confirmed_only_after_it_is_synced(void **state)
 {
     (void)state;
     start_engine();
 
     const struct api_call *call = request_new_silence();
-    EXPECT_EFFECTS("at 0 ms: journal write and sync: silence\n");
-    assert_int_equal(silences_count(), 0);
-
-    complete_disk_job();
     EXPECT_EFFECTS("at 0 ms: silence created\n"
                    "at 0 ms: broadcast silences\n"
-                   "at 0 ms: request succeeds\n");
+                   "at 0 ms: journal write and sync: silence\n");
+    assert_int_equal(silences_count(), 1);
+
+    complete_disk_job();
+    EXPECT_EFFECTS("at 0 ms: request succeeds\n");
     expect_last_broadcast_has_silence(returned_id(call));
     assert_true(next_step_ms() > 0); /* The dispatcher has already processed it. */
 }
@@ -45,11 +45,11 @@ static void replacement_is_one_journal_record_and_two_broadcasts(void **state)
 
     const struct api_call *call = request_silence_replacement(old_id);
     run_for_ms(10);
-    EXPECT_EFFECTS("at 10 ms: journal write and sync: silence\n"
-                   "at 10 ms: silence expired\n"
+    EXPECT_EFFECTS("at 10 ms: silence expired\n"
                    "at 10 ms: broadcast silences\n"
                    "at 10 ms: silence created\n"
                    "at 10 ms: broadcast silences\n"
+                   "at 10 ms: journal write and sync: silence\n"
                    "at 10 ms: request succeeds\n");
     expect_last_broadcast_has_silence(returned_id(call));
 
@@ -59,7 +59,8 @@ static void replacement_is_one_journal_record_and_two_broadcasts(void **state)
     assert_int_equal(silence_state(returned_id(call)), SILENCE_ACTIVE);
 }
 
-static void repeated_expiry_succeeds_without_a_write(void **state)
+/* The second expiry changes nothing, but its client must be able to rely on the response too. */
+static void repeated_expiry_is_not_confirmed_before_the_first(void **state)
 {
     (void)state;
     start_engine();
@@ -67,14 +68,16 @@ static void repeated_expiry_succeeds_without_a_write(void **state)
     run_for_ms(10);
 
     request_silence_expiry(id);
-    run_for_ms(10);
-    EXPECT_EFFECTS("at 10 ms: journal write and sync: silence\n"
-                   "at 10 ms: silence expired\n"
-                   "at 10 ms: broadcast silences\n"
-                   "at 10 ms: request succeeds\n");
-
+    stall_disk_for_ms(10);
     request_silence_expiry(id);
-    EXPECT_EFFECTS("at 20 ms: request succeeds\n");
+    EXPECT_EFFECTS("at 10 ms: silence expired\n"
+                   "at 10 ms: broadcast silences\n"
+                   "at 10 ms: journal write and sync: silence\n");
+
+    finish_pending_work();
+    EXPECT_EFFECTS("at 20 ms: request succeeds\n"
+                   "at 20 ms: journal write and sync: silence\n"
+                   "at 20 ms: request succeeds\n");
 }
 
 static void expiry_of_unknown_silence_fails_without_a_write(void **state)
@@ -102,7 +105,8 @@ static void invalid_silence_fails_without_a_write(void **state)
         "at 0 ms: request fails: invalid silence: end time must not be before start time\n");
 }
 
-static void changes_of_one_silence_wait_for_each_other(void **state)
+/* The update finds the silence expired, and creates a new one as Alertmanager does. */
+static void unconfirmed_changes_of_one_silence_apply_in_order(void **state)
 {
     (void)state;
     start_engine();
@@ -110,57 +114,36 @@ static void changes_of_one_silence_wait_for_each_other(void **state)
     run_for_ms(1);
 
     request_silence_expiry(id);
-    const struct api_call *update = request_silence_update(id);
-    request_silence_expiry(id);
     stall_disk_for_ms(1);
+    const struct api_call *update = request_silence_update(id);
     run_for_ms(10);
 
-    /* The update finds the silence expired and creates a new one. The last one changes nothing. */
-    EXPECT_EFFECTS("at 1 ms: journal write and sync: silence\n"
-                   "at 2 ms: silence expired\n"
-                   "at 2 ms: broadcast silences\n"
-                   "at 2 ms: request succeeds\n"
-                   "at 2 ms: journal write and sync: silence\n"
-                   "at 2 ms: silence created\n"
-                   "at 2 ms: broadcast silences\n"
-                   "at 2 ms: request succeeds\n"
-                   "at 2 ms: request succeeds\n");
-    assert_false(str_eq(returned_id(update), id));
+    lose_unsynced_data();
+    crash_and_restart();
+    assert_int_equal(silence_state(id), SILENCE_EXPIRED);
+    assert_int_equal(silence_state(returned_id(update)), SILENCE_ACTIVE);
 }
 
-/* The write of a replacement (a change of matchers) fails. The update that waited for the same ID
- * must then succeed on the original silence, and the limit of two must allow another silence. */
-static void failed_request_releases_its_id_and_its_share_of_the_limit(void **state)
+static void unconfirmed_silence_counts_towards_the_limit(void **state)
 {
     (void)state;
-    fixture->options.silences.silences_max = 2;
+    fixture->options.silences.silences_max = 1;
     start_engine();
-    const struct str id = create_silence();
-    memfs_set_faults(fixture->disk, &(struct memfs_faults){ .fail_write_at = 1 });
+    request_new_silence();
 
-    /* While it is being written, the replacement counts as the second silence. */
-    const struct api_call *replacement = request_silence_replacement(id);
     assert_int_equal(request_new_silence()->err.code, ERR_LIMIT);
-    const struct api_call *update = request_silence_update(id);
-    finish_pending_work();
-
-    assert_false(replacement->request.ok);
-    assert_true(update->request.ok);
-    assert_true(str_eq(returned_id(update), id));
-    create_silence();
-    assert_int_equal(silences_count(), 2);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        ENGINE_TEST(silence_takes_effect_only_after_it_is_synced),
+        ENGINE_TEST(silence_is_confirmed_only_after_it_is_synced),
         ENGINE_TEST(replacement_is_one_journal_record_and_two_broadcasts),
-        ENGINE_TEST(repeated_expiry_succeeds_without_a_write),
+        ENGINE_TEST(repeated_expiry_is_not_confirmed_before_the_first),
         ENGINE_TEST(expiry_of_unknown_silence_fails_without_a_write),
         ENGINE_TEST(invalid_silence_fails_without_a_write),
-        ENGINE_TEST(changes_of_one_silence_wait_for_each_other),
-        ENGINE_TEST(failed_request_releases_its_id_and_its_share_of_the_limit),
+        ENGINE_TEST(unconfirmed_changes_of_one_silence_apply_in_order),
+        ENGINE_TEST(unconfirmed_silence_counts_towards_the_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

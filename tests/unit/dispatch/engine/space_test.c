@@ -105,6 +105,9 @@ static void alerts_are_stored_again_after_the_storm(void **state)
 
     run_for_ms(2 * MINUTE_MS);
     assert_true(stores_alerts());
+    assert_string_equal(fixture->log.p,
+                        "The volume has no room for the alerts; they are kept only in memory\n"
+                        "Alerts are stored on the volume again\n");
     assert_true(memfs_bytes(fixture->disk) < VOLUME_BYTES / 10);
 
     crash_and_restart();

@@ -18,7 +18,7 @@
 #include <stdio.h>
 
 enum { FRAME_LENGTH_BYTES = 4, FRAME_HEADER_BYTES = 9 };
-enum { APPENDED_TYPE = 1, PROPOSED_TYPE = 2 }; /* The record types of append() and propose(). */
+enum { APPENDED_TYPE = 1, RESERVED_TYPE = 2 };
 enum sync_mode { WITHOUT_SYNC, WITH_SYNC };
 
 static struct journal_fixture {
@@ -68,7 +68,8 @@ static bool open_and_replay(struct journal **journal, journal_replay *replay)
 {
     buf_reset(&fixture.replayed);
     buf_reset(&fixture.replayed_types);
-    return journal_open(journal, memfs_fs(fixture.disk), STR("data"), &fixture.options, replay,
+    *journal = journal_new(memfs_fs(fixture.disk), STR("data"), &fixture.options);
+    return journal_open(*journal, replay,
                         /*arg=*/NULL, &fixture.stats, &fixture.err);
 }
 
@@ -115,13 +116,6 @@ static uint64_t append(const char *payload)
     assert_true(
         journal_append(fixture.journal, APPENDED_TYPE, str_c(payload), &ticket, &fixture.err));
     return ticket;
-}
-
-/* Buffers a record that is discarded if its write fails. */
-static void propose(const char *payload)
-{
-    assert_true(journal_propose(fixture.journal, PROPOSED_TYPE, str_c(payload), /*ticket=*/NULL,
-                                &fixture.err));
 }
 
 /* Writes a batch and returns it to the journal. */
@@ -317,18 +311,16 @@ static void replay_error_fails_open_and_keeps_the_records(void **state)
 
     assert_false(open_and_replay(&fixture.journal, reject_bad_record));
 
-    assert_null(fixture.journal);
     assert_int_equal(fixture.stats.records, 1);
     assert_int_equal(fixture.stats.segments, 0);
     EXPECT_ERROR("journal segment data/journal.0: bad record");
     EXPECT_REPLAY("[good][bad]");
 }
 
-static void collect_version(void *arg, struct str path, struct str bytes, unsigned version)
+static void collect_version(void *arg, struct str path, unsigned version)
 {
     (void)arg;
     (void)path;
-    (void)bytes;
     buf_printf(&fixture.replayed, "(version %u)", version);
 }
 
@@ -490,7 +482,7 @@ static void buffering_allocates_nothing_in_steady_state(void **state)
     for (int round = 0; round < 20; round++) {
         const uint64_t before = alloc_count();
         for (int i = 0; i < 25; i++) {
-            propose("some payload of a record");
+            append("some payload of a record");
             append("some payload of a record");
         }
         struct journal_batch batch;
@@ -548,20 +540,6 @@ static void appended_record_of_a_dropped_segment_is_not_written(void **state)
     flush(WITH_SYNC);
 
     EXPECT_REPLAY("[after]");
-}
-
-/* A proposed record, such as a new silence, takes effect only after its write. Unlike an appended
- * one, it is therefore not in the snapshot that has replaced its segment. */
-static void proposed_record_of_a_dropped_segment_is_still_written(void **state)
-{
-    (void)state;
-    open_journal();
-    propose("not in the snapshot");
-
-    assert_true(drop_all_segments());
-    flush(WITH_SYNC);
-
-    EXPECT_REPLAY("[not in the snapshot]");
 }
 
 /* journal_drop() discards the segments below a number. A later call with a lower number must not
@@ -673,10 +651,10 @@ static void open_rejects_more_than_100000_segments(void **state)
     (void)state;
     struct fs fs = { .list = list_100001_segments };
 
-    assert_false(journal_open(&fixture.journal, &fs, STR("data"), /*options=*/NULL, collect_record,
+    fixture.journal = journal_new(&fs, STR("data"), /*options=*/NULL);
+    assert_false(journal_open(fixture.journal, collect_record,
                               /*arg=*/NULL, &fixture.stats, &fixture.err));
 
-    assert_null(fixture.journal);
     assert_int_equal(fixture.err.code, ERR_LIMIT);
     EXPECT_ERROR("more than 100000 segments");
 }
@@ -783,6 +761,7 @@ static void externally_modified_segment_is_abandoned(void **state)
     append("c");
     assert_false(try_flush(WITH_SYNC));
     EXPECT_ERROR("journal: data/journal.1 was removed");
+    assert_true(fs_mkdir_all(memfs_fs(fixture.disk), STR("data"), &fixture.err));
     flush(WITH_SYNC);
 
     assert_int_equal(journal_rotate(fixture.journal), 3);
@@ -798,24 +777,12 @@ static void repeated_failures_start_only_one_new_segment(void **state)
     append("a");
     flush(WITH_SYNC);
 
-    /* Three batches fail. A proposed record is discarded when its write fails, so "fails" is never
-     * retried or replayed. */
     inject_faults((struct memfs_faults){ .fail_write_at = 1, .fail_writes = 3 });
-    for (int i = 0; i < 3; i++) {
-        propose("fails");
-        assert_false(try_flush(WITH_SYNC));
-        assert_int_equal(journal_buffered_bytes(fixture.journal), 0);
-    }
-
-    /* A fourth batch is cancelled. An appended record is retried, so "b" returns to the buffer,
-     * ahead of "c". */
-    struct journal_batch batch;
     append("b");
-    assert_true(journal_next_batch(fixture.journal, &batch));
+    for (int i = 0; i < 3; i++)
+        assert_false(try_flush(WITH_SYNC));
     const uint64_t last_ticket = append("c");
-    assert_true(journal_cancel(&batch));
-    assert_true(journal_cancel(&batch)); /* Cancelling twice is allowed. */
-    journal_done(fixture.journal, &batch);
+    struct journal_batch batch;
 
     /* One batch writes "b" and "c" to segment 1. They are replayed after "a" from segment 0. */
     assert_true(journal_next_batch(fixture.journal, &batch));
@@ -825,135 +792,18 @@ static void repeated_failures_start_only_one_new_segment(void **state)
     EXPECT_REPLAY("[a][b][c]");
 }
 
-/* ---- Proposed records ---- */
-
-/* A proposed record belongs to a request that fails with the write, so it must never appear later.
- * An appended record is already in effect, so it is retried. */
-static void proposed_record_is_attempted_once(void **state)
-{
-    (void)state;
-    open_journal();
-    append("appended");
-    propose("failed");
-    inject_faults((struct memfs_faults){ .fail_sync_at = 1 });
-    assert_false(try_flush(WITH_SYNC));
-    flush(WITH_SYNC);
-
-    propose("withdrawn");
-    journal_withdraw(fixture.journal);
-    flush(WITH_SYNC);
-
-    propose("written");
-    flush(WITH_SYNC);
-
-    assert_int_equal(journal_buffered_bytes(fixture.journal), 0);
-    EXPECT_REPLAY("[appended][written]");
-    assert_int_equal(fixture.replayed_types.p[1], PROPOSED_TYPE);
-}
-
-/* Proposed records take effect only once they are written. journal_withdraw() discards the buffered
- * ones, here for three segments, and keeps ordinary appended records. */
-static void withdraw_covers_all_pending_segments(void **state)
-{
-    (void)state;
-    open_journal();
-    for (int i = 0; i < 3; i++) {
-        propose("withdrawn");
-        journal_rotate(fixture.journal);
-    }
-    append("kept");
-
-    journal_withdraw(fixture.journal);
-    assert_int_equal(journal_buffered_bytes(fixture.journal), frame_bytes("kept"));
-
-    flush(WITH_SYNC);
-    propose("discarded at close");
-    close_journal();
-    EXPECT_REPLAY("[kept]");
-}
-
-/* Has the signature of a memfs_on_sync() callback, so that a batch can be cancelled during its
- * sync. */
-static void cancel_batch(void *batch)
-{
-    assert_true(journal_cancel(batch));
-}
-
-static void batch_cancelled_before_its_write_causes_no_io(void **state)
-{
-    (void)state;
-    struct journal_batch batch;
-    open_journal();
-    propose("late");
-    assert_true(journal_next_batch(fixture.journal, &batch));
-    const uint64_t operations = memfs_ops(fixture.disk);
-
-    cancel_batch(&batch);
-    assert_false(write_batch(&batch, WITH_SYNC));
-
-    assert_int_equal(fixture.err.code, ERR_CANCELLED);
-    assert_int_equal(memfs_ops(fixture.disk), operations);
-    EXPECT_REPLAY("");
-}
-
-static void write_batch_and_cancel_it_during_sync(void)
-{
-    struct journal_batch batch;
-    assert_true(journal_next_batch(fixture.journal, &batch));
-    memfs_on_sync(fixture.disk, cancel_batch, &batch);
-    assert_false(write_batch(&batch, WITH_SYNC));
-    memfs_on_sync(fixture.disk, NULL, NULL);
-}
-
-static void batch_cancelled_during_its_sync_is_not_replayed(void **state)
-{
-    (void)state;
-    open_journal();
-    propose("late");
-
-    write_batch_and_cancel_it_during_sync();
-
-    assert_int_equal(fixture.err.code, ERR_CANCELLED);
-    lose_unsynced_data();
-    EXPECT_REPLAY("");
-}
-
-static void written_batch_cannot_be_cancelled(void **state)
-{
-    (void)state;
-    struct journal_batch batch;
-    open_journal();
-    append("a");
-    assert_true(journal_next_batch(fixture.journal, &batch));
-    assert_true(journal_write(fixture.journal, &batch, /*sync=*/true, &fixture.err));
-
-    assert_false(journal_cancel(&batch));
-
-    journal_done(fixture.journal, &batch);
-    EXPECT_REPLAY("[a]");
-}
-
-/* Leaves "a" from a cancelled batch in the buffer, together with the later proposal "b". The empty
- * proposal is discarded with its batch. */
-static void requeue_two_records(void)
-{
-    struct journal_batch batch;
-    append("a");
-    propose("");
-    assert_true(journal_next_batch(fixture.journal, &batch));
-    cancel_batch(&batch);
-    propose("b");
-    assert_false(write_batch(&batch, WITH_SYNC));
-}
-
-/* After a cancelled write, "a" and "b" are in the buffer. The segment is one byte too small for
+/* After a failed write, "a" and "b" are in the buffer. The segment is one byte too small for
  * three records, so "c" starts a second one. */
 static void requeued_records_count_towards_the_segment_limit(void **state)
 {
     (void)state;
+    struct journal_batch batch;
     fixture.options.segment_bytes_max = 3 * frame_bytes("a") - 1;
     open_journal();
-    requeue_two_records();
+    append("a");
+    assert_true(journal_next_batch(fixture.journal, &batch));
+    append("b");
+    journal_done(fixture.journal, &batch);
 
     append("c");
     flush(WITH_SYNC);
@@ -962,39 +812,72 @@ static void requeued_records_count_towards_the_segment_limit(void **state)
     assert_int_equal(fixture.stats.segments, 2);
 }
 
-/* After a cancelled write, "a" and the proposed record "b" are in the buffer, and another proposed
- * record has been discarded. The segment holds exactly three records, so "c" fits only if the
- * discarded one no longer counts. */
-static void discarded_proposal_frees_its_room_in_the_segment(void **state)
+/* ---- The files of another process ---- */
+
+static void remove_second_segment(void *arg, struct str path, unsigned version)
+{
+    (void)arg, (void)path, (void)version;
+    assert_true(fs_remove_tree(memfs_fs(fixture.disk), STR("data/journal.1"), &fixture.err));
+}
+
+/* Each of three segments has frames that end within a read of 512 KiB, cross its end, and exceed
+ * it. The owner removes the second segment after the directory has been listed. */
+static void read_returns_large_frames_and_skips_a_removed_segment(void **state)
 {
     (void)state;
-    fixture.options.segment_bytes_max = 3 * frame_bytes("a");
+    struct buf payload = { 0 };
+    buf_fill(&payload, 'x', 1200000);
     open_journal();
-    requeue_two_records();
-
-    append("c");
+    for (uint8_t type = 'a'; type <= 'c'; type++) {
+        assert_true(try_append(type, str_of(payload.p, 300000)));
+        assert_true(try_append(type, str_of(payload.p, 300000)));
+        assert_true(try_append(type, buf_view(&payload)));
+        journal_rotate(fixture.journal);
+    }
+    buf_deinit(&payload);
     flush(WITH_SYNC);
 
-    EXPECT_REPLAY("[a][c][b]"); /* Within a batch, proposed records come last. */
-    assert_int_equal(fixture.stats.segments, 1);
+    assert_true(
+        journal_read(fixture.journal, remove_second_segment, collect_record, NULL, &fixture.err));
+
+    assert_string_equal(fixture.replayed_types.p, "aaaccc");
+}
+
+static void resumed_journal_keeps_the_segments_of_its_predecessor(void **state)
+{
+    (void)state;
+    open_journal();
+    append("theirs");
+    flush(WITH_SYNC);
+    close_journal();
+    fixture.journal = journal_new(memfs_fs(fixture.disk), STR("data"), &fixture.options);
+    append("buffered");
+
+    uint64_t first_unused;
+    assert_true(journal_reopen(fixture.journal, &first_unused, &fixture.err));
+    journal_resume(fixture.journal, first_unused);
+    append("later");
+    flush(WITH_SYNC);
+
+    EXPECT_REPLAY("[theirs][buffered][later]");
 }
 
 /* ---- The reserve for a full disk ---- */
 
-/* Opens a journal whose proposed records may use a reserve, and then fills the disk. */
+/* Opens a journal with a reserve, and then fills the disk. */
 static void open_on_full_disk(size_t reserve_bytes)
 {
     fixture.options.reserve_bytes = reserve_bytes;
-    fixture.options.reserve_type = PROPOSED_TYPE;
+    fixture.options.reserve_type = RESERVED_TYPE;
     open_journal();
     inject_faults((struct memfs_faults){ .capacity_bytes = memfs_bytes(fixture.disk) });
 }
 
-/* Proposes a record on the full disk, and returns true if the reserve has accepted it. */
-static bool propose_to_reserve(const char *payload)
+/* Writes a record on the full disk, and returns true if the reserve has accepted it. */
+static bool write_to_reserve(const char *payload)
 {
     struct journal_batch batch;
-    propose(payload);
+    assert_true(try_append(RESERVED_TYPE, str_c(payload)));
     assert_true(journal_next_batch(fixture.journal, &batch));
     assert_false(write_batch(&batch, WITH_SYNC));
     return batch.reserved;
@@ -1015,18 +898,19 @@ static void reserve_is_allocated_at_open_and_again_by_a_drop(void **state)
     assert_int_equal(file_contents("data/reserve").n, 100000);
 }
 
-/* The reserve is a preallocated file for a full disk. Here it fits two one-byte proposals. */
+/* The reserve is a preallocated file for a full disk. Here it fits two one-byte records. */
 static void reserve_accepts_records_of_its_type_until_it_is_full(void **state)
 {
     (void)state;
     open_on_full_disk(/*reserve_bytes=*/2 * frame_bytes("a"));
     append("other type");
 
-    assert_true(propose_to_reserve("a"));
-    assert_false(propose_to_reserve("bb"));
-    assert_true(propose_to_reserve("b"));
+    assert_true(write_to_reserve("a"));
+    assert_true(write_to_reserve("b"));
+    assert_false(write_to_reserve("c"));
 
-    assert_int_equal(journal_buffered_bytes(fixture.journal), frame_bytes("other type"));
+    assert_int_equal(journal_buffered_bytes(fixture.journal),
+                     frame_bytes("other type") + frame_bytes("c"));
     lose_unsynced_data();
     EXPECT_REPLAY("[a][b]");
 }
@@ -1037,7 +921,7 @@ static void reserve_is_emptied_when_its_segment_is_dropped(void **state)
 {
     (void)state;
     open_on_full_disk(/*reserve_bytes=*/100);
-    assert_true(propose_to_reserve("in segment 0"));
+    assert_true(write_to_reserve("in segment 0"));
 
     assert_true(journal_drop(fixture.journal, /*segment=*/0, &fixture.err));
     EXPECT_REPLAY("[in segment 0]");
@@ -1048,21 +932,6 @@ static void reserve_is_emptied_when_its_segment_is_dropped(void **state)
     assert_int_equal(fixture.stats.lost_bytes, 0);
 }
 
-/* On a full disk, records go to the preallocated reserve file. A record that is cancelled during
- * the write belongs to a failed request, and must not be replayed. */
-static void cancelled_record_is_erased_from_the_reserve(void **state)
-{
-    (void)state;
-    open_on_full_disk(/*reserve_bytes=*/100);
-    assert_true(propose_to_reserve("kept"));
-
-    propose("cancelled");
-    write_batch_and_cancel_it_during_sync();
-
-    lose_unsynced_data();
-    EXPECT_REPLAY("[kept]");
-}
-
 static void record_whose_sync_failed_is_erased_from_the_reserve(void **state)
 {
     (void)state;
@@ -1071,7 +940,7 @@ static void record_whose_sync_failed_is_erased_from_the_reserve(void **state)
     /* The first sync is that of the segment. */
     inject_faults(
         (struct memfs_faults){ .capacity_bytes = memfs_bytes(fixture.disk), .fail_sync_at = 2 });
-    assert_false(propose_to_reserve("rejected"));
+    assert_false(write_to_reserve("rejected"));
 
     EXPECT_REPLAY("");
 }
@@ -1083,7 +952,7 @@ static void torn_record_in_the_reserve_is_counted_and_erased(void **state)
 {
     (void)state;
     open_on_full_disk(/*reserve_bytes=*/100);
-    assert_true(propose_to_reserve("a"));
+    assert_true(write_to_reserve("a"));
     const struct str reserve = file_contents("data/reserve");
     memcpy(fixture.file.p + frame_bytes("a"), "torn", 4);
     memfs_put(fixture.disk, STR("data/reserve"), reserve);
@@ -1098,7 +967,7 @@ static void sync_failure_of_the_reserve_at_open_is_logged(void **state)
 {
     (void)state;
     open_on_full_disk(/*reserve_bytes=*/100);
-    assert_true(propose_to_reserve("a"));
+    assert_true(write_to_reserve("a"));
     lose_unsynced_data();
     inject_faults((struct memfs_faults){ .fail_sync_at = 2 }); /* The segment is synced first. */
 
@@ -1936,7 +1805,6 @@ int main(void)
         JOURNAL_TEST(rotation_starts_a_segment_unless_the_current_one_is_empty),
         JOURNAL_TEST(drop_removes_only_the_records_before_the_rotation),
         JOURNAL_TEST(appended_record_of_a_dropped_segment_is_not_written),
-        JOURNAL_TEST(proposed_record_of_a_dropped_segment_is_still_written),
         JOURNAL_TEST(lower_drop_does_not_revive_segments),
         JOURNAL_TEST(full_segment_starts_a_new_one),
         JOURNAL_TEST(segment_is_filled_to_its_exact_limit),
@@ -1949,17 +1817,12 @@ int main(void)
         JOURNAL_TEST(failures_across_a_rotation_keep_the_order),
         JOURNAL_TEST(externally_modified_segment_is_abandoned),
         JOURNAL_TEST(repeated_failures_start_only_one_new_segment),
-        JOURNAL_TEST(proposed_record_is_attempted_once),
-        JOURNAL_TEST(withdraw_covers_all_pending_segments),
-        JOURNAL_TEST(batch_cancelled_before_its_write_causes_no_io),
-        JOURNAL_TEST(batch_cancelled_during_its_sync_is_not_replayed),
-        JOURNAL_TEST(written_batch_cannot_be_cancelled),
         JOURNAL_TEST(requeued_records_count_towards_the_segment_limit),
-        JOURNAL_TEST(discarded_proposal_frees_its_room_in_the_segment),
+        JOURNAL_TEST(read_returns_large_frames_and_skips_a_removed_segment),
+        JOURNAL_TEST(resumed_journal_keeps_the_segments_of_its_predecessor),
         JOURNAL_TEST(reserve_is_allocated_at_open_and_again_by_a_drop),
         JOURNAL_TEST(reserve_accepts_records_of_its_type_until_it_is_full),
         JOURNAL_TEST(reserve_is_emptied_when_its_segment_is_dropped),
-        JOURNAL_TEST(cancelled_record_is_erased_from_the_reserve),
         JOURNAL_TEST(record_whose_sync_failed_is_erased_from_the_reserve),
         JOURNAL_TEST(torn_record_in_the_reserve_is_counted_and_erased),
         JOURNAL_TEST(sync_failure_of_the_reserve_at_open_is_logged),
