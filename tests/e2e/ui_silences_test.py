@@ -85,3 +85,24 @@ def test_ui_keeps_a_recurring_silence_within_the_scope():
 
     browser.load(port, "notification?receiver=r&filter=alertname%3DForeign&form=silence")
     browser.see("You cannot acknowledge or silence 1 alert outside your scope")
+
+
+def test_ui_warns_of_changes_that_are_not_on_disk():
+    owner = Server(BY_ALERTNAME)
+    server = Server(BY_ALERTNAME, storage=owner.directory)
+    if b'id="app"' not in call(server.port, "GET", "/").body:
+        skip_missing("esbuild, which builds the web UI")
+    silence_id = post_silence(server.port, silence({"team": "db"}))
+    warning = "cannot write it to disk"
+    browser = Browser()
+    browser.load(server.port, f"#/silences/{silence_id}")
+
+    browser.click("button", "+1h")
+    browser.see(warning)
+    assert browser.violations() == []
+    browser.shot("unsaved silence")
+    browser.click("button", "Dismiss")
+    wait_for("the warning to disappear", lambda: warning not in browser.text())
+
+    browser.click("button", "Expire")
+    browser.see(warning)

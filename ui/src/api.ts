@@ -123,6 +123,16 @@ export async function postV1<T>(
   ).finally(() => signal?.throwIfAborted())) as ApiResponse<T>;
 }
 
+let showWarning: ((text: string) => void) | undefined;
+
+/* Returns the server's warning about the last successful change, or "", and a function that
+ * dismisses it. Only one component may use this hook. */
+export function useChangeWarning(): [string, () => void] {
+  const [warning, setWarning] = useState("");
+  showWarning = setWarning;
+  return [warning, () => setWarning("")];
+}
+
 export async function send<T>(
   method: "POST" | "DELETE",
   path: string,
@@ -130,14 +140,15 @@ export async function send<T>(
   signal?: AbortSignal,
 ): Promise<T> {
   const headers = body === undefined ? undefined : { "Content-Type": "application/json" };
-  return (await readJson(
-    await fetchWithTimeout(path, {
-      method,
-      headers,
-      signal,
-      body: body === undefined ? undefined : JSON.stringify(body),
-    }),
-  )) as T;
+  const response = await fetchWithTimeout(path, {
+    method,
+    headers,
+    signal,
+    body: body === undefined ? undefined : JSON.stringify(body),
+  });
+  const result = await readJson(response);
+  showWarning?.(response.headers.get("Warning")?.match(/299 tocsin "([^"]*)"/)?.[1] ?? "");
+  return result as T;
 }
 
 export interface Live<T> {

@@ -1,8 +1,8 @@
 /* Shows the health of the server itself on every page: an indicator in the header, and a banner for
  * faults that make the rest of the page misleading, such as a configuration that was not loaded. */
 import type { ComponentChildren } from "preact";
-import { useRef } from "preact/hooks";
-import { type Live, SESSION_EXPIRED, getV1, useLive, useTocsinApi } from "./api";
+import { useEffect, useRef } from "preact/hooks";
+import { type Live, SESSION_EXPIRED, getV1, useChangeWarning, useLive, useTocsinApi } from "./api";
 import { LogInButton, Severity, summaryOf } from "./parts";
 import { alertsLink } from "./router";
 import type { Cluster, Groups, Replica, Session } from "./types";
@@ -62,7 +62,8 @@ const Notice = ({ severity, children }: { severity: string; children: ComponentC
   </p>
 );
 
-/* Reports failed reloads on any replica, and the server's own alerts unless they are silenced. */
+/* Reports a change that was not saved, failed reloads on any replica, and the server's own alerts
+ * unless they are silenced. */
 export function Banner({ session, cluster }: { session: Session; cluster: Cluster | undefined }) {
   /* Without the Alertmanager component, the server has no cluster status and stores no alerts. */
   const runtime = useLive(
@@ -75,9 +76,20 @@ export function Banner({ session, cluster }: { session: Session; cluster: Cluste
   params.set("limit", String(SERVER_ALERTS_MAX));
   const alerts = useTocsinApi<Groups>(session.alerts ? "groups?" + params : null, 30_000).data;
 
+  // The user may have made the change far down in a list.
+  const [warning, dismissWarning] = useChangeWarning();
+  useEffect(() => {
+    if (warning) scrollTo(0, 0);
+  }, [warning]);
+
   const failed = cluster?.replicas.filter((replica) => replica.up && replica.reloadFailed) ?? [];
   return (
     <aside class="banner" aria-label="Server problems" aria-live="polite">
+      {warning && (
+        <Notice severity="warning">
+          {warning} <button onClick={dismissWarning}>Dismiss</button>
+        </Notice>
+      )}
       {session.shadow && (
         <Notice severity="info">
           <b>This server is a shadow.</b> The notifications that it shows were not sent.{" "}
