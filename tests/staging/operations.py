@@ -4,6 +4,7 @@ when the thread that started it ends.
 """
 
 import contextlib
+import fcntl
 import shutil
 import signal
 import time
@@ -89,6 +90,20 @@ def replace(deployment, rng):
         for directory in Path(replica.data).iterdir():
             shutil.rmtree(directory)
         replica.start()
+
+
+@operation(weight=1)
+def lose_disk(deployment, rng):
+    """Makes the alerting directory of a replica unusable for a few seconds, as if its volume had
+    been replaced by one that another server has locked."""
+    if replica := deployment.choose_restartable(rng):
+        lock = Path(replica.data, "alerts/tocsin.lock")
+        lock.unlink()
+        with lock.open("w") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            for segment in lock.parent.glob("journal.*"):
+                segment.unlink(missing_ok=True)
+            time.sleep(rng.uniform(1, 3))
 
 
 def operate(deployment, seconds):
