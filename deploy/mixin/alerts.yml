@@ -112,12 +112,11 @@ groups:
     expr: >-
       tocsin_journal_stalled_seconds{job="tocsin"} > 1
       or rate(tocsin_journal_failures_total{job="tocsin"}[5m]) > 0
-      unless max_over_time(tocsin_storage_memory_only{job="tocsin"}[5m]) == 1
     for: 1m
     labels: {severity: critical}
     annotations:
       summary: Journal writes on {{ $labels.instance }} are slow or failing.
-      description: Changes to silences are delayed or rejected. Check the disk that holds --storage.path.
+      description: Silences are confirmed late or kept only in memory. Check the disk that holds --storage.path.
 
   - alert: TocsinLoopLag
     expr: histogram_quantile(0.99, rate(tocsin_loop_lag_seconds_bucket{job="tocsin"}[5m])) > 0.1

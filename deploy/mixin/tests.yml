@@ -191,11 +191,11 @@ tests:
     - exp_labels: {severity: critical, job: tocsin, instance: a}
       exp_annotations:
         summary: Journal writes on a are slow or failing.
-        description: Changes to silences are delayed or rejected. Check the disk that holds --storage.path.
+        description: Silences are confirmed late or kept only in memory. Check the disk that holds --storage.path.
     - exp_labels: {severity: critical, job: tocsin, instance: b}
       exp_annotations:
         summary: Journal writes on b are slow or failing.
-        description: Changes to silences are delayed or rejected. Check the disk that holds --storage.path.
+        description: Silences are confirmed late or kept only in memory. Check the disk that holds --storage.path.
 
 - name: slow loop iterations fire
   interval: 1m

@@ -232,7 +232,11 @@ paths:
                 comment: {type: string}
       responses:
         "200":
-          description: The acknowledgement is on disk.
+          description: The acknowledgement is in effect. It is also on disk, unless the response has a warning.
+          headers:
+            Warning:
+              description: Present while the disk is unusable, in the form 299 tocsin "text".
+              schema: {type: string}
           content:
             application/json:
               schema:
