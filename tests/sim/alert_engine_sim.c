@@ -254,6 +254,10 @@ static void check_alerts(struct sim *sim, bool power_cut)
         if (stored_number < (power_cut ? alert->last_synced : alert->last_acknowledged))
             fail(sim, "an acknowledged alert is lost", str_c(alert->name));
         alert->last_acknowledged = alert->last_synced = alert->last_in_memory = (int)stored_number;
+
+        /* The next post must change the restored state, because a re-send is written later. */
+        if (sim->has_disk_faults && stored_number < alert->last_posted)
+            alert->firing = slot && alert_slot_state(slot, now(sim).wall) == ALERT_FIRING;
     }
 }
 
