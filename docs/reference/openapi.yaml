@@ -92,12 +92,42 @@ paths:
       parameters:
       - $ref: "#/components/parameters/requiredFilter"
       - $ref: "#/components/parameters/fingerprint"
+      - {name: time, in: query, description: Explain the last incident that had begun by this time., schema: {$ref: "#/components/schemas/Time"}}
       responses:
         "200":
           description: One explanation for each alert.
           content:
             application/json:
               schema: {type: array, items: {$ref: "#/components/schemas/Explanation"}}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /history:
+    get:
+      summary: List the incidents that were open during a period, latest start first.
+      parameters:
+      - $ref: "#/components/parameters/filter"
+      - $ref: "#/components/parameters/limit"
+      - {name: from, in: query, description: The start of the period., schema: {$ref: "#/components/schemas/Time"}}
+      - {name: to, in: query, description: The end of the period., schema: {$ref: "#/components/schemas/Time"}}
+      - {name: receiver, in: query, description: A receiver name. The outcome is then that at this receiver., schema: {type: string}}
+      - {name: outcome, in: query, description: "Outcomes, separated by commas.", schema: {type: string}}
+      - {name: failed, in: query, description: Return only incidents whose last attempt at an integration failed., schema: {type: boolean, default: false}}
+      - {name: fold, in: query, description: Only count the incidents that ended before their first flush., schema: {type: boolean, default: false}}
+      - {name: cursor, in: query, description: The value of next from the previous page., schema: {type: string}}
+      responses:
+        "200":
+          description: One page of incidents.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [incidents, total, folded]
+                properties:
+                  incidents: {type: array, items: {$ref: "#/components/schemas/IncidentRecord"}}
+                  total: {type: integer, description: The incidents on all pages.}
+                  folded: {type: integer, description: The incidents that fold has left out.}
+                  next: {type: string, description: The cursor of the next page. Absent on the last one.}
+                  warnings: {$ref: "#/components/schemas/HistoryWarnings"}
         "400": {$ref: "#/components/responses/Error"}
 
   /events:
@@ -127,7 +157,7 @@ paths:
                 type: object
                 required: [events]
                 properties:
-                  events: {type: array, items: {oneOf: [{$ref: "#/components/schemas/Event"}, {$ref: "#/components/schemas/IncidentRecord"}]}}
+                  events: {type: array, items: {$ref: "#/components/schemas/Event"}}
                   next: {type: string, description: The cursor of the next page. Absent if no older event matches.}
         "400": {$ref: "#/components/responses/Error"}
 
@@ -814,7 +844,8 @@ components:
         groups: {type: array, description: The count by alert name., items: {type: object, properties: {name: {type: string}, count: {type: integer}}}}
     Labels: {type: object, additionalProperties: {type: string}}
     Counts: {type: object, additionalProperties: {type: integer}}
-    EventKind: {type: string, enum: [alert, group, notification, silence, cluster, missed], description: Events of the kind missed are listed only if it is requested.}
+    EventKind: {type: string, enum: [alert, notification, silence, cluster]}
+    HistoryWarnings: {type: array, items: {type: string}, description: Sentences about a period that the history lacks and about dropped alerts.}
     Alert: {type: object, description: An alert as GET /api/v2/alerts returns it., additionalProperties: true}
 
     States:
@@ -917,9 +948,13 @@ components:
       required: [receiver, outcome]
       properties:
         receiver: {type: string, description: The receiver and its integration.}
-        outcome: {type: string, enum: [notified, muted, missed, unknown]}
+        outcome: {type: string, enum: [notified, muted, missed, unknown, waiting]}
         notifiedAt: {$ref: "#/components/schemas/Time", description: The first notification.}
         reason: {type: string, description: For any outcome but notified.}
+        kind: {type: string, enum: [escalation, fallback]}
+        lastSentAt: {$ref: "#/components/schemas/Time", description: The last further notification in the period that had the alert as firing.}
+        failedAt: {$ref: "#/components/schemas/Time", description: "After a notification, the last attempt in the period if it failed."}
+        error: {type: string}
 
     IncidentRecord:
       type: object
@@ -927,14 +962,17 @@ components:
       required: [receiver, outcome, beganAt, deliveries]
       properties:
         receiver: {type: string}
-        outcome: {type: string, enum: [notified, muted, missed, unknown]}
+        outcome: {type: string, enum: [notified, muted, missed, unknown, waiting]}
         notifiedAt: {$ref: "#/components/schemas/Time"}
         reason: {type: string}
         beganAt: {$ref: "#/components/schemas/Time"}
         endedAt: {$ref: "#/components/schemas/Time"}
+        firing: {type: boolean, description: "The incident is open. Without this and endedAt, its end is unknown."}
+        nextBeganAt: {$ref: "#/components/schemas/Time", description: The start of the alert's next incident. Only in /history.}
+        name: {type: string, description: Only in /history.}
         deliveries: {type: array, items: {$ref: "#/components/schemas/IncidentDelivery"}}
-        fingerprint: {$ref: "#/components/schemas/ID", description: Only in the events of the kind missed.}
-        labels: {$ref: "#/components/schemas/Labels", description: Only in the events of the kind missed.}
+        fingerprint: {$ref: "#/components/schemas/ID", description: Only in /history.}
+        labels: {$ref: "#/components/schemas/Labels", description: Only in /history.}
 
     NoiseRanking:
       type: object
@@ -960,8 +998,6 @@ components:
           description: One value for each bucket from seriesStart on.
           properties:
             notifications: {type: array, items: {type: integer}}
-            failures: {type: array, items: {type: integer}}
-            firing: {type: array, description: The most alerts that fired at once., items: {type: integer}}
 
     Explanation:
       type: object
@@ -969,6 +1005,7 @@ components:
       properties:
         incident: {$ref: "#/components/schemas/IncidentRecord", description: Present once the alert is notified or has ended.}
         notFound: {type: boolean, description: "No alert, rule or event matches."}
+        warnings: {$ref: "#/components/schemas/HistoryWarnings"}
         similarName: {type: string, description: A current alert name that the filter may have meant.}
         summary: {type: string}
         labels: {$ref: "#/components/schemas/Labels"}
@@ -982,6 +1019,7 @@ components:
               ok: {type: [boolean, "null"], description: False if this step stopped the notification.}
               text: {type: string}
               route: {type: integer, description: An index into the response of /routes.}
+              beganAt: {$ref: "#/components/schemas/Time", description: The start of an earlier or later incident.}
 
     Route:
       type: object

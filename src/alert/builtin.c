@@ -9,8 +9,11 @@
 #include "alert/builtin.h"
 
 #include "base/mem.h"
+#include "base/num.h"
 #include "base/url/url.h"
 #include "base/utf8.h"
+
+#include <stdio.h>
 
 enum { RESOLVED_MS = 60 * 1000 };
 
@@ -60,11 +63,8 @@ static const struct definition {
                                       .resolves_at_once = true },
 };
 
-static const struct definition notifications_failing = {
-    .name = "TocsinNotificationsFailing",
-    .severity = "warning",
-    .summary = "Notifications to a receiver are failing",
-};
+/* The severity and the summary of this alert depend on its state. */
+static const struct definition notifications_failing = { .name = "TocsinNotificationsFailing" };
 
 enum phase { INACTIVE, FIRING, RESOLVED };
 
@@ -74,7 +74,11 @@ struct state {
     struct wire_time starts_at, resolved_at;
     struct buf description;
     struct buf reported; /* The last known condition of the Prometheus component. */
-    struct buf receiver; /* The label of TocsinNotificationsFailing. */
+
+    /* For TocsinNotificationsFailing. The first two determine the labels. */
+    struct buf receiver;
+    bool is_cluster_wide;
+    struct builtin_delivery_error error;
 };
 
 struct builtin_alerts {
@@ -129,7 +133,9 @@ static struct labels labels_at(const struct builtin_alerts *alerts, size_t index
     v[0] = (struct label){ STR("alertname"), str_c(notifications_failing.name) };
     v[1] = (struct label){ STR("receiver"),
                            arena_str(arena, buf_view(&alerts->states[index].receiver)) };
-    v[2] = (struct label){ STR("severity"), str_c(notifications_failing.severity) };
+    v[2] =
+        (struct label){ STR("severity"),
+                        alerts->states[index].is_cluster_wide ? STR("critical") : STR("warning") };
     return (struct labels){ v, LABELS + 1 };
 }
 
@@ -219,14 +225,62 @@ static struct builtin_conditions main_process_conditions(const struct builtin_al
     return conditions;
 }
 
+struct builtin_delivery_error builtin_delivery_error_of(struct str integration, struct str error)
+{
+    /* The parts of error messages, the more specific ones first. */
+    static const struct {
+        const char *part, *phrase;
+    } causes[] = {
+        { "error response from", "rejected by the service" },
+        { "proxyconnect", "cannot connect to the proxy" },
+        { "connection refused", "connection refused" },
+        { "connection reset", "connection reset" },
+        { "no route to host", "no route to host" },
+        { "network is unreachable", "network is unreachable" },
+        { "lookup ", "DNS lookup failed" },
+        { "x509: ", "invalid certificate" },
+        { "tls: ", "TLS error" },
+        { "template", "template error" },
+        { "timeout", "timeout" },
+        { "deadline exceeded", "timeout" },
+        { "no such file", "missing file" },
+        { "permission denied", "permission denied" },
+        { "oauth2: ", "cannot get an OAuth 2.0 token" },
+        { " auth", "authentication failed" },
+        { "telegram: ", "rejected by the service" },
+        { " command: ", "rejected by the mail server" },
+        { "EOF", "connection closed" },
+    };
+    struct builtin_delivery_error summary;
+
+    const struct str marker = STR("unexpected status code ");
+    if (str_contains(error, marker)) {
+        const struct str digits = str_sub(error, str_find(error, marker) + marker.n, 3);
+        uint64_t status;
+        if (num_parse_u64(digits, 10, &status)) {
+            snprintf(summary.text, sizeof summary.text, "%.*s: status code %u",
+                     STR_ARG(integration), (unsigned)status);
+            return summary;
+        }
+    }
+
+    size_t i = 0;
+    while (i < ARRAY_LEN(causes) && !str_contains(error, str_c(causes[i].part)))
+        i++;
+    snprintf(summary.text, sizeof summary.text, "%.*s: %s", STR_ARG(integration),
+             i < ARRAY_LEN(causes) ? causes[i].phrase : "see the log for the error");
+    return summary;
+}
+
 /* Returns the index of the receiver's state, which is assigned if necessary, or BUILTIN_ALERTS_MAX
  * if all are in use. `conditions` has the states that this evaluation has assigned. */
-static size_t receiver_index(struct builtin_alerts *alerts, struct str name,
+static size_t receiver_index(struct builtin_alerts *alerts, struct str name, bool is_cluster_wide,
                              const struct str conditions[BUILTIN_ALERTS_MAX])
 {
     size_t unused = BUILTIN_ALERTS_MAX;
     for (size_t i = BUILTIN_KINDS; i < BUILTIN_ALERTS_MAX; i++) {
-        if (str_eq(buf_view(&alerts->states[i].receiver), name))
+        if (str_eq(buf_view(&alerts->states[i].receiver), name) &&
+            alerts->states[i].is_cluster_wide == is_cluster_wide)
             return i;
         if (alerts->states[i].phase == INACTIVE && conditions[i].n == 0)
             unused = i;
@@ -234,11 +288,11 @@ static size_t receiver_index(struct builtin_alerts *alerts, struct str name,
     if (unused < BUILTIN_ALERTS_MAX) {
         buf_reset(&alerts->states[unused].receiver);
         buf_str(&alerts->states[unused].receiver, name);
+        alerts->states[unused].is_cluster_wide = is_cluster_wide;
     }
     return unused;
 }
 
-/* The description has no error text, which could quote the alerts of another team. */
 static void add_receiver_conditions(struct builtin_alerts *alerts, mono_ms now,
                                     const struct builtin_failing_receivers *failing,
                                     struct arena *arena, struct str conditions[BUILTIN_ALERTS_MAX])
@@ -248,16 +302,18 @@ static void add_receiver_conditions(struct builtin_alerts *alerts, mono_ms now,
         const bool is_undelivered = mono_before(now, receiver->until);
         if (!is_undelivered && receiver->failing_integrations == 0)
             continue;
-        const size_t index = receiver_index(alerts, receiver->name, conditions);
+        const size_t index = receiver_index(alerts, receiver->name, is_undelivered, conditions);
         if (index == BUILTIN_ALERTS_MAX)
             continue;
 
+        struct state *state = &alerts->states[index];
+        state->error = is_undelivered ? receiver->error : receiver->local_error;
         if (is_undelivered)
-            conditions[index] = arena_printf(
-                arena,
-                "Notifications to the receiver %.*s have failed. The link lists the incidents that "
-                "did not reach it.",
-                STR_ARG(receiver->name));
+            conditions[index] =
+                arena_printf(arena,
+                             "No replica could deliver to the receiver %.*s. The link lists the "
+                             "incidents that are waiting or were missed, with the full error.",
+                             STR_ARG(receiver->name));
         else
             conditions[index] = arena_printf(
                 arena,
@@ -313,6 +369,22 @@ static struct wire_time earlier(struct wire_time a, struct wire_time b)
     return wire_time_cmp(a, b) < 0 ? a : b;
 }
 
+static struct str summary_at(const struct builtin_alerts *alerts, size_t index, struct arena *arena)
+{
+    const struct state *state = &alerts->states[index];
+    struct buf text = { 0 };
+    if (index < BUILTIN_KINDS)
+        buf_c(&text, definitions[index].summary);
+    else
+        buf_printf(&text, "Notifications to %.*s are failing", STR_ARG(buf_view(&state->receiver)));
+    if (!state->is_cluster_wide)
+        buf_printf(&text, " on %.*s", STR_ARG(alerts->options.replica));
+    if (state->error.text[0])
+        buf_printf(&text, " (%s)", state->error.text);
+    buf_byte(&text, '.');
+    return arena_str_take(arena, &text);
+}
+
 static struct alert_spec spec_of(const struct builtin_alerts *alerts, size_t index,
                                  struct wire_time wall, struct arena *arena)
 {
@@ -320,25 +392,28 @@ static struct alert_spec spec_of(const struct builtin_alerts *alerts, size_t ind
     const struct state *state = &alerts->states[index];
 
     struct label *annotations = arena_alloc_array(arena, ANNOTATIONS, sizeof *annotations);
-    annotations[0] =
+    size_t count = 0;
+    annotations[count++] =
         (struct label){ STR("description"), arena_str(arena, buf_view(&state->description)) };
-    annotations[1] = (struct label){ STR("replica"), alerts->options.replica };
-    annotations[2] =
-        (struct label){ STR("summary"), arena_printf(arena, "%s on %.*s.", definition->summary,
-                                                     STR_ARG(alerts->options.replica)) };
+    if (!state->is_cluster_wide)
+        annotations[count++] = (struct label){ STR("replica"), alerts->options.replica };
+    annotations[count++] = (struct label){ STR("summary"), summary_at(alerts, index, arena) };
 
     struct alert_spec spec = {
         .labels = labels_at(alerts, index, arena),
-        .annotations = { annotations, ANNOTATIONS },
+        .annotations = { annotations, count },
         .generator_url = alerts->options.external_url,
         .updated_at = wall,
         .interval_ms = BUILTIN_RESEND_MS,
     };
-    if (index >= BUILTIN_KINDS) {
+    if (state->is_cluster_wide) {
         struct buf url = { 0 };
-        buf_printf(&url, "%.*s/#/history?kind=missed", STR_ARG(alerts->options.external_url));
+        buf_printf(&url, "%.*s/#/history?failed=true", STR_ARG(alerts->options.external_url));
         http_form_add(&url, "receiver", buf_view(&state->receiver));
         spec.generator_url = arena_str_take(arena, &url);
+    } else if (index >= BUILTIN_KINDS) {
+        spec.generator_url =
+            arena_printf(arena, "%.*s/#/status", STR_ARG(alerts->options.external_url));
     } else if (alerts->options.has_query_page) {
         spec.generator_url =
             arena_printf(arena, "%.*s/graph?g0.expr=%s&g0.tab=1",

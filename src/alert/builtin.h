@@ -10,7 +10,7 @@
  * when an operator repairs it.
  *
  * TocsinNotificationsFailing also has the label receiver, and the record of outcomes decides for
- * how long it fires.
+ * how long it fires. It is critical and names no replica, unless a peer delivers instead.
  *
  * The module performs no I/O. A struct builtin_alerts must be used by one thread at a time. */
 #ifndef TOCSIN_ALERT_BUILTIN_H
@@ -42,13 +42,27 @@ struct builtin_conditions {
     struct str text[BUILTIN_KINDS];
 };
 
+/* A NUL-terminated text such as "slack[0]: status code 401". It may be empty. */
+struct builtin_delivery_error {
+    char text[64];
+};
+
+/* Summarizes the error of an attempt at an integration such as "slack[0]". The result has only a
+ * status code or a fixed phrase. The error itself can quote alerts and addresses, which must not
+ * reach the receivers of another team. May be called on any thread. */
+struct builtin_delivery_error builtin_delivery_error_of(struct str integration, struct str error);
+
 /* A receiver whose notifications are failing. */
 struct builtin_failing_receiver {
     struct str name;
-    mono_ms until; /* The end of the warning. */
 
-    /* Its integrations to which only peers can send. The warning also lasts while there are any. */
+    /* Until this time, the alert is critical, because no replica has delivered. */
+    mono_ms until;
+    struct builtin_delivery_error error;
+
+    /* Otherwise it is a warning while there are integrations to which only peers can send. */
     size_t failing_integrations;
+    struct builtin_delivery_error local_error;
 };
 
 /* Further receivers get no alert while this many have one. */

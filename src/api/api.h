@@ -301,6 +301,7 @@ void api_get_silence_page(struct api_call *call);
 void api_get_group_alerts(struct api_call *call);
 void api_get_match(struct api_call *call);
 void api_get_events(struct api_call *call);
+void api_get_history(struct api_call *call);
 void api_get_noise(struct api_call *call);
 void api_get_routes(struct api_call *call);
 void api_post_receiver_test(struct api_call *call);

@@ -178,8 +178,8 @@ void dispatch_derived_alert_updated(struct dispatch *dispatcher, struct group *g
         flush_at(dispatcher, group, due);
 }
 
-size_t dispatch_derived_flush_started(struct dispatch *dispatcher, struct group *group,
-                                      struct notify_alert *alerts, size_t n)
+void dispatch_derived_flush_started(struct dispatch *dispatcher, struct group *group,
+                                    struct notify_alert *alerts, size_t n)
 {
     size_t newly_due = 0;
     wall_ms next = 0;
@@ -205,7 +205,6 @@ size_t dispatch_derived_flush_started(struct dispatch *dispatcher, struct group 
         group->batch_until = mono_add(dispatcher->now, group->route->group_wait_ms);
     if (next)
         flush_at(dispatcher, group, next);
-    return newly_due;
 }
 
 /* Returns true if the flush left out a due alert because it is muted. */

@@ -198,8 +198,10 @@ void dispatch_destination_attempted(struct destinations *all, struct destination
     if (of_group)
         update_times(of_group, attempt);
     update_times(&to->last, attempt);
-    if (to->last.sent_at >= to->last.failed_at)
+    if (to->last.sent_at >= to->last.failed_at) {
         to->failing_until = (mono_ms){ 0 };
+        to->has_warned = false;
+    }
 }
 
 static struct last_attempt copy_times(const struct attempt_times *times, struct arena *arena)
@@ -268,9 +270,17 @@ static struct builtin_failing_receiver *failing_receiver(struct destinations *al
     return receiver;
 }
 
-void dispatch_destination_warn(struct destinations *all, const struct destination *to, mono_ms now)
+static struct builtin_delivery_error describe_error(const struct destination *to, struct str error)
 {
-    failing_receiver(all, to->receiver)->until = mono_add(now, WARNING_MS);
+    return builtin_delivery_error_of(str_from(to->name.integration, to->receiver.n + 1), error);
+}
+
+void dispatch_destination_warn(struct destinations *all, struct destination *to, mono_ms now)
+{
+    struct builtin_failing_receiver *receiver = failing_receiver(all, to->receiver);
+    receiver->until = mono_add(now, WARNING_MS);
+    receiver->error = describe_error(to, buf_view(&to->last.error));
+    to->has_warned = to->last.failed_at > to->last.sent_at;
     all->warnings_changed = true;
 }
 
@@ -287,8 +297,12 @@ void dispatch_destination_failed(struct destinations *all, struct destination *t
     if (continues)
         to->failing_until = mono_add(now, attempt->flush_timeout_ms + NEXT_FAILURE_MS);
 
-    const struct builtin_failing_receiver *warning = map_get(&all->failing, to->receiver);
-    if ((warning && mono_before(now, warning->until)) ||
+    struct builtin_failing_receiver *receiver = failing_receiver(all, to->receiver);
+    receiver->local_error = describe_error(to, attempt->error);
+    all->warnings_changed |= receiver->failing_integrations > 0;
+
+    /* Once a peer delivers again, the failures of this replica must not prolong the warning. */
+    if ((to->has_warned && mono_before(now, receiver->until)) ||
         (continues && now.ms - to->failing_since.ms >= WARNING_MS))
         dispatch_destination_warn(all, to, now);
 }

@@ -221,8 +221,9 @@ bool dispatch_would_inhibit(struct dispatch *dispatcher, struct wire_time now, s
 struct outcome_stats *dispatch_outcome_stats(struct dispatch *dispatcher);
 
 /* Copies the last unsettled record of the alert with this labels_nflog_hash() into the arena. The
- * result is zeroed if there is none. */
-struct incident_record dispatch_read_incident(const struct dispatch *dispatcher, uint64_t alert,
+ * result is zeroed if there is none. It has an end if the alert is resolved at `now`. */
+struct incident_record dispatch_read_incident(const struct dispatch *dispatcher,
+                                              struct wire_time now, uint64_t alert,
                                               struct arena *arena);
 
 /* Returns the last attempt of a group at an integration such as "pager/webhook[0]". A failure is

@@ -309,10 +309,9 @@ struct route_cache_entry *dispatch_route_cache_get(const struct dispatch *dispat
 void dispatch_derived_alert_updated(struct dispatch *dispatcher, struct group *group,
                                     struct alert_slot *slot, bool is_new);
 
-/* Schedules the following flush of a derived group whose flush is starting. Returns the number of
- * alerts that have become due since the previous one. */
-size_t dispatch_derived_flush_started(struct dispatch *dispatcher, struct group *group,
-                                      struct notify_alert *alerts, size_t n);
+/* Schedules the following flush of a derived group whose flush is starting. */
+void dispatch_derived_flush_started(struct dispatch *dispatcher, struct group *group,
+                                    struct notify_alert *alerts, size_t n);
 
 /* Flushes the steps and fallbacks of a configured group, so that they follow what it has found. */
 void dispatch_derived_flush_now(struct dispatch *dispatcher, const struct group *group);
@@ -332,13 +331,10 @@ void dispatch_view_pool_release(struct view_pool *pool);
 
 /* ---- history_events.c ---- */
 
-/* Adds the start of a flush of the group to the history. */
-void dispatch_history_flush_due(struct dispatch *dispatcher, const struct group *group,
-                                const struct notify_alert *alerts, size_t n);
-
-/* Adds to the history that `count` alerts of a derived group have become due. */
-void dispatch_history_derived_due(struct dispatch *dispatcher, const struct group *group,
-                                  size_t count);
+/* Adds the firing alerts of a flush to the history if it lacks them. A flush can start in the step
+ * that received its alerts, before they were recorded. */
+void dispatch_history_flush_started(struct dispatch *dispatcher, const struct notify_alert *alerts,
+                                    size_t n);
 
 /* Adds to the history which alerts of a finished flush have resolved, are firing again or are
  * muted. */
@@ -364,7 +360,7 @@ void dispatch_destination_attempted(struct destinations *all, struct destination
                                     struct str group_key, struct last_attempt attempt);
 
 /* Raises or extends the warning about the destination's receiver. */
-void dispatch_destination_warn(struct destinations *all, const struct destination *to, mono_ms now);
+void dispatch_destination_warn(struct destinations *all, struct destination *to, mono_ms now);
 
 /* Notes a failure of this replica, and warns if the failures have lasted long enough. */
 void dispatch_destination_failed(struct destinations *all, struct destination *to, mono_ms now,

@@ -734,10 +734,9 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
 
     const bool is_derived = route->kind != ROUTE_CONFIGURED;
     if (is_derived)
-        dispatch_history_derived_due(dispatcher, group,
-                                     dispatch_derived_flush_started(dispatcher, group, alerts, n));
+        dispatch_derived_flush_started(dispatcher, group, alerts, n);
     else if (group->gained)
-        dispatch_history_flush_due(dispatcher, group, alerts, n);
+        dispatch_history_flush_started(dispatcher, alerts, n);
     group->gained = false;
 
     struct notify_flush_spec spec = {

@@ -75,20 +75,8 @@ static void add_alert_event(struct dispatch *dispatcher, const struct alert_slot
     history_add_alert(dispatcher->history, slot->value->fp, &event);
 }
 
-static void add_due_event(struct dispatch *dispatcher, const struct group *group, size_t count)
-{
-    history_add(dispatcher->history,
-                &(struct history_event){ .kind = HISTORY_DUE,
-                                         .at = wire_time_to_ms(dispatcher->wall),
-                                         .group = group->identity->key,
-                                         .receiver = group->route->receiver,
-                                         .count = count });
-}
-
-/* A group can become due in the step that received its alerts, before they were recorded as firing,
- * so this also adds those events. */
-void dispatch_history_flush_due(struct dispatch *dispatcher, const struct group *group,
-                                const struct notify_alert *alerts, size_t n)
+void dispatch_history_flush_started(struct dispatch *dispatcher, const struct notify_alert *alerts,
+                                    size_t n)
 {
     if (!dispatcher->history)
         return;
@@ -104,15 +92,6 @@ void dispatch_history_flush_due(struct dispatch *dispatcher, const struct group 
                                                     wire_time_to_ms(slot->value->starts_at)) /
                                            1000 });
     }
-
-    add_due_event(dispatcher, group, n);
-}
-
-void dispatch_history_derived_due(struct dispatch *dispatcher, const struct group *group,
-                                  size_t count)
-{
-    if (dispatcher->history && count > 0)
-        add_due_event(dispatcher, group, count);
 }
 
 void dispatch_history_flush_done(struct dispatch *dispatcher, const struct group *group,

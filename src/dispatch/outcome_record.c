@@ -143,10 +143,23 @@ enum outcome incident_outcome(const struct incident_record *record,
     return reasons[delivery->reason].outcome;
 }
 
+bool incident_is_waiting(const struct incident_record *record,
+                         const struct incident_delivery *delivery)
+{
+    const enum outcome_reason reason = delivery->reason;
+    return record->is_firing && (reason == REASON_NO_FLUSH || reason == REASON_WAITING ||
+                                 outcome_reason_is_failure(reason));
+}
+
 void incident_write_reason(struct buf *out, const struct incident_record *record,
                            const struct incident_delivery *delivery)
 {
-    buf_c(out, outcome_reason_text(delivery->reason));
+    if (record->is_firing && delivery->reason == REASON_NO_FLUSH)
+        buf_c(out, "the alert waits for the next flush of its group");
+    else if (record->is_firing && delivery->reason == REASON_WAITING)
+        buf_c(out, "the notification waits for the cluster or for the receiver");
+    else
+        buf_c(out, outcome_reason_text(delivery->reason));
     if (delivery->error)
         buf_printf(out, " (%s)", delivery->error);
     if (gap_matters(record->gap, delivery->reason))
@@ -353,7 +366,8 @@ void incident_set_add(struct incident_set *set, const struct incident_record *re
     }
 
     merged->began_at = min_i64(merged->began_at, record->began_at);
-    merged->ended_at = max_i64(merged->ended_at, record->ended_at);
+    merged->is_firing |= record->is_firing;
+    merged->ended_at = merged->is_firing ? 0 : max_i64(merged->ended_at, record->ended_at);
     if (record->reported_at && (!merged->reported_at || record->reported_at < merged->reported_at))
         merged->reported_at = record->reported_at;
     if (record->gap < merged->gap)

@@ -122,7 +122,7 @@ static void count_failures(struct dispatch *dispatcher, struct ending *ending)
         return;
     for (size_t i = 0; i < ending->record->deliveries_count; i++) {
         const struct incident_delivery *delivery = &ending->record->deliveries[i];
-        const struct destination *to = destination_of(delivery);
+        struct destination *to = destination_of(delivery);
         if (!to->is_configured || !outcome_reason_is_failure(delivery->reason))
             continue;
         counter_add(to->undelivered, 1);
@@ -200,8 +200,8 @@ static void end_record(struct dispatch *dispatcher, struct incident_record *reco
     review_after(dispatcher, ending, mono_add(dispatcher->now, REVIEW_INTERVAL_MS / 2));
 }
 
-/* Settles the record, unless a delivery may be in progress. If nobody was notified, the record is
- * written meanwhile, so that reports show it and a crash does not lose it. */
+/* Settles the record, unless a delivery may be in progress. It is then written meanwhile, so that
+ * reports show its end and a crash does not lose it. */
 static void review(struct dispatch *dispatcher, struct ending *ending)
 {
     count_failures(dispatcher, ending);
@@ -214,8 +214,7 @@ static void review(struct dispatch *dispatcher, struct ending *ending)
     }
 
     pending.gap = GAP_IN_PROGRESS;
-    const struct incident_delivery *deciding = incident_deciding(&pending, /*receiver=*/STR_EMPTY);
-    if (!ending->was_reviewed && deciding && !deciding->notified_at)
+    if (!ending->was_reviewed)
         write_record(dispatcher, &pending);
     ending->was_reviewed = true;
     review_after(dispatcher, ending, mono_max(dispatcher->now, ending->peers_done_at));
@@ -309,8 +308,13 @@ void dispatch_outcomes_follow(struct dispatch *dispatcher, const struct alert_sl
 
     if (record) {
         record->began_at = min_i64(record->began_at, period.began_at);
-        if (has_new_groups)
+
+        /* A route that a reload has added after the alert's end counts only if it fires again. */
+        record->has_new_routes |= has_new_groups;
+        if (record->has_new_routes && alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED) {
+            record->has_new_routes = false;
             add_destinations(dispatcher, record, cached);
+        }
     } else if (outcomes->is_restoring ||
                alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED) {
         const wall_ms fired_at = slot->reports->local.fired_at;
@@ -738,7 +742,8 @@ enum outcome_reason dispatch_outcomes_of_group(const struct dispatch *dispatcher
     return strongest;
 }
 
-struct incident_record dispatch_read_incident(const struct dispatch *dispatcher, uint64_t alert,
+struct incident_record dispatch_read_incident(const struct dispatch *dispatcher,
+                                              struct wire_time now, uint64_t alert,
                                               struct arena *arena)
 {
     const struct incident_record *latest = map64_get(&dispatcher->outcomes.latest, alert);
@@ -748,11 +753,17 @@ struct incident_record dispatch_read_incident(const struct dispatch *dispatcher,
     copy.older = NULL;
     copy.gap = gap_of(&dispatcher->outcomes, latest);
     const struct alert_slot *slot = alert_store_get(dispatcher->alerts, copy.fp);
-    const bool has_ended = !slot || alert_slot_state(slot, dispatcher->wall) == ALERT_RESOLVED;
+    const bool has_ended = !slot || alert_slot_state(slot, now) == ALERT_RESOLVED;
     const bool is_flushing =
         slot && dispatch_has_flush_from_before(dispatcher, slot, wire_time_to_ms(slot->ends_at));
     if (copy.gap == GAP_NONE && has_ended && (is_flushing || dispatcher->outcomes.peers_count > 0))
         copy.gap = GAP_IN_PROGRESS;
+
+    /* Reports show the end before the next flush has confirmed it. */
+    copy.is_firing = !has_ended && !copy.ended_at;
+    if (slot && has_ended && !copy.ended_at)
+        copy.ended_at =
+            max_i64(wire_time_to_ms(slot->ends_at), max_i64(copy.began_at, copy.reported_at));
 
     copy.deliveries = arena_alloc_array(arena, copy.deliveries_count, sizeof *copy.deliveries);
     for (size_t i = 0; i < copy.deliveries_count; i++) {

@@ -80,6 +80,8 @@ struct incident_record {
     struct incident_delivery *deliveries;
     uint32_t deliveries_count;
     enum outcome_gap gap;
+    bool has_new_routes; /* The dispatcher has yet to add their destinations. */
+    bool is_firing;      /* Set by dispatch_read_incident(). The history does not store it. */
     struct incident_record *older; /* The previous incident of the alert, or NULL. */
 };
 
@@ -97,7 +99,12 @@ const struct incident_delivery *incident_deciding(const struct incident_record *
 enum outcome incident_outcome(const struct incident_record *record,
                               const struct incident_delivery *delivery);
 
-/* Appends a clause with the reason for that outcome, its error, and the gap if that matters. */
+/* Returns true if the alert still fires, and the delivery waits for a flush or for an attempt that
+ * succeeds. Reports show that in place of the outcome. */
+bool incident_is_waiting(const struct incident_record *record,
+                         const struct incident_delivery *delivery);
+
+/* Appends a clause with the reason for the outcome, its error, and the gap if that matters. */
 void incident_write_reason(struct buf *out, const struct incident_record *record,
                            const struct incident_delivery *delivery);
 

@@ -28,6 +28,7 @@ struct destination {
      * integration succeeded. After failing_until, the next group that fails takes its place. */
     uint64_t failing_group; /* The hash of its key. */
     mono_ms failing_since, failing_until;
+    bool has_warned; /* It has raised the warning, and no replica has succeeded since. */
 };
 
 /* The destinations of a route, in the order of its integrations. There is at least one. */

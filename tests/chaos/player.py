@@ -445,17 +445,20 @@ class Player:
         each alert and receiver. Returns None for any other program.
         """
         seconds = lambda text: datetime.datetime.fromisoformat(text).timestamp() - self.zero
-        status, body = node.alerting.request("/api/v2/tocsin/events?kind=missed&limit=5000")
+        status, body = node.alerting.request(
+            "/api/v2/tocsin/history?outcome=missed,unknown&limit=5000"
+        )
         if status != 200:
             return None
         missed = [
             (
-                event["labels"].get("id"),
-                event["outcome"],
-                seconds(event["beganAt"]),
-                seconds(event["endedAt"]),
+                incident["labels"].get("id"),
+                incident["outcome"],
+                seconds(incident["beganAt"]),
+                seconds(incident["endedAt"]),
             )
-            for event in json.loads(body)["events"]
+            for incident in json.loads(body)["incidents"]
+            if "endedAt" in incident
         ]
 
         notified = {}

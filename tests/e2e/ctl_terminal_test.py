@@ -194,6 +194,27 @@ def silences():
     ]
 
 
+def incidents():
+    delivery = {"receiver": "on-call/pagerduty[0]"}
+    name = "KubePodCrashLooping on checkout-7d9f8 in production-europe/shop"
+    return [
+        {
+            "name": name,
+            "beganAt": "2030-01-31T03:10:00.000Z",
+            "firing": True,
+            "deliveries": [
+                delivery | {"outcome": "notified", "notifiedAt": "2030-01-31T03:10:30.000Z"}
+            ],
+        },
+        {
+            "name": "DiskFull on db1",
+            "beganAt": "2030-01-31T01:00:00.000Z",
+            "endedAt": "2030-01-31T01:20:00.000Z",
+            "deliveries": [delivery | {"outcome": "muted", "reason": "the alert was silenced"}],
+        },
+    ]
+
+
 def explanation():
     steps = [
         ("firing", True, f"since {at(-2)}, last received at {at(-1)}"),
@@ -318,9 +339,7 @@ def response_to(method, path, query):
         "/silence/" + SILENCE: silences()[0],
         "/tocsin/acks": {"id": ACK, "alerts": 1, "expiresAt": at(24)},
         "/tocsin/cluster": {"replicas": [{**members[0], "version": "0.1.0"}, members[1]]},
-        "/tocsin/events": {
-            "events": [] if is_unknown_receiver else [{"at": at(-1), "node": "a", "text": event}]
-        },
+        "/tocsin/history": {"incidents": [] if is_unknown_receiver else incidents()},
         "/tocsin/heartbeats": [
             {
                 "name": "nightly-backup",

@@ -109,7 +109,7 @@ def test_steps_survive_the_sender_and_stop_at_an_acknowledgement():
     assert [len(times(sink, r, "Open")) for r in ("first", "second", "third")] == [1, 1, 1]
     assert [len(times(sink, r, "Acked")) for r in ("first", "second", "third")] == [1, 1, 0]
     assert "stopped by the acknowledgement" in ctl(second, "why", "Acked")
-    assert "sent to third/webhook[0] (escalation)" in ctl(last, "history")
+    assert "third/webhook[0] (escalation) at" in ctl(last, "history")
 
 
 def test_heartbeats_and_fallbacks_count_for_all_replicas():

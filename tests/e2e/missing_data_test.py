@@ -222,7 +222,6 @@ def test_replicas_that_see_a_failure_at_different_times_notify_once():
         d.target.fail_for(0, 1, 2)
         d.wait_for_rule_states("inactive", "inactive", "inactive")
         d.wait_for_cause(WHY)
-        d.wait_for_cause(EVENTS)
         assert all("heldUntil" in disk_rule(node)["missingData"][0] for node in d.nodes)
         d.target.wait_for_scrapes(8)
 

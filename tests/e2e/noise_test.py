@@ -94,16 +94,16 @@ def post_storm(server, count, ends=None):
         )
 
 
-def test_full_history_is_reported_and_events_are_paged():
+def test_full_history_is_reported_and_incidents_are_paged():
     config = "route: {receiver: r, group_wait: 1h}\nreceivers: [{name: r}]\n"
     server = Server(config, extra=["--history.max-size=1MiB"])
     post_alerts(server.port, *[alert("Small", {"n": str(n)}) for n in range(5100)])
     wait_for("the events", lambda: report(server)["total"]["firings"] == 5100, deadline=60)
 
     out, err = ctl_alert(server, "history", "Small", "--limit=5100", "-o", "json")
-    assert sorted(int(event["labels"]["n"]) for event in json.loads(out)) == list(range(5100))
-    assert "older events" not in err
-    assert "older events" in ctl_alert(server, "history")[1]
+    assert sorted(int(row["labels"]["n"]) for row in json.loads(out)) == list(range(5100))
+    assert "raise --limit" not in err
+    assert "raise --limit" in ctl_alert(server, "history")[0]
     assert "the history is full" not in ctl_alert(server, "top")[0]
 
     # These 1.5 MB of labels exceed the history's size of 1 MiB.
@@ -113,9 +113,10 @@ def test_full_history_is_reported_and_events_are_paged():
     )
 
     # These alerts still fire, although their events have been dropped.
-    assert (
-        report(server, "filter=alertname=Small&buckets=2")["total"]["series"]["firing"][-1] == 5100
-    )
+    assert report(server, "filter=alertname=Small")["total"]["firingMs"] > 0
+    assert "100 of 5100 incidents" in ctl_alert(server, "history", "Small")[0]
+    for command in "history", "why":
+        assert "The history is full" in ctl_alert(server, command, "Small")[0]
 
 
 def test_filtered_report_says_that_it_may_lack_a_large_notification():

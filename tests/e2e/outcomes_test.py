@@ -33,8 +33,8 @@ def ctl(server, *arguments):
 
 
 def missed(server):
-    events = get_json(server.port, "/api/v2/tocsin/events?kind=missed")["events"]
-    return sorted((event["labels"]["alertname"], event["outcome"]) for event in events)
+    rows = get_json(server.port, "/api/v2/tocsin/history?outcome=missed,unknown")["incidents"]
+    return sorted((row["labels"]["alertname"], row["outcome"]) for row in rows)
 
 
 def counted(server, receiver, outcome):
@@ -76,7 +76,8 @@ def test_missed_incidents_are_listed_on_every_replica(first):
         wait_for("both outcomes", lambda r=replica: missed(r) == expected, deadline=120, every=0.5)
         assert counted(replica, "down", "missed") == counted(replica, "pager", "notified") == 1
         out = ctl(replica, "alert", "history", "--missed")
-        assert "400" in out and "before the next flush" in out and "Delivered" not in out, out
+        assert "400" in out and "1 incident ended before the first flush" in out, out
+        assert "Delivered" not in out and "Brief" not in out, out
         out = ctl(replica, "alert", "top")
         assert "1 notified, 0 muted, 2 missed, 0 unknown" in out, out
 
@@ -86,26 +87,6 @@ def test_missed_incidents_are_listed_on_every_replica(first):
     wait_for(
         "the outcomes after a restart", lambda: missed(replica) == expected, deadline=60, every=0.5
     )
-
-
-def test_failed_outcome_raises_a_warning_without_labels_of_the_alert():
-    """Outage has the label team=secret and ends while its receiver, "down", rejects every request.
-    The built-in warning goes to another receiver and must not reveal that label."""
-    sink, config = start_sink()
-    server = Server(config, extra=["--alerts.builtin=on"])
-    post([server], "Outage")
-    wait_for("a failure", lambda: sink.calls)
-    post([server], "Outage", ends=time.time())
-
-    warnings = lambda: [body for body in sink.bodies() if body["receiver"] == "pager"]
-    (warning,) = wait_for("the warning", warnings, deadline=60, every=0.1)[0]["alerts"]
-    assert warning["labels"] == {
-        "alertname": "TocsinNotificationsFailing",
-        "receiver": "down",
-        "severity": "warning",
-    }
-    assert warning["generatorURL"].endswith("/#/history?kind=missed&receiver=down")
-    assert "secret" not in json.dumps(warning)
 
 
 def test_message_that_may_lack_the_alert_is_not_notified_on_any_replica():
@@ -219,6 +200,6 @@ def test_missed_incident_is_dated_from_its_first_report():
     post([server], "Twice", starts=starts, ends=time.time())
     wait_for("the outcome", lambda: missed(server) == [("Twice", "missed")], deadline=60, every=0.2)
 
-    [incident] = get_json(server.port, "/api/v2/tocsin/events?kind=missed")["events"]
+    [incident] = get_json(server.port, "/api/v2/tocsin/history?outcome=missed,unknown")["incidents"]
     began_at = datetime.datetime.fromisoformat(incident["beganAt"]).timestamp()
     assert began_at > second_report_at - 0.01, incident  # The API rounds to milliseconds.

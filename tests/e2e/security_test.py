@@ -384,7 +384,7 @@ def test_error_response_quoting_credentials_is_redacted():
 
     shown = server.output() + "".join(
         call(server.port, "GET", "/api/v2/tocsin/" + p).body.decode()
-        for p in ("events", "why?filter=alertname=A")
+        for p in ("events", "history", "why?filter=alertname=A")
     )
     assert not [
         secret for secret in ["hidden"] + [s for s in sent if len(s) > 6] if secret in shown

@@ -77,10 +77,9 @@ def test_alert_history_lists_failures_and_amtool_mode_is_unchanged(ctl):
     wait_for("a failure", lambda: "refused" in ctl(url, "alert", "history", "DiskFull")[1])
 
     lines = ctl(url, "alert", "history", "DiskFull")[1].splitlines()
-    assert lines[0].split() == ["Time", "Replica", "Event"]
-    assert 'firing {alertname="DiskFull"}' in lines[1] and "history" not in "".join(lines)
+    assert lines[1].startswith("DiskFull") and not any(x.startswith("history") for x in lines)
     failed = json.loads(ctl(url, "alert", "history", "--failed", "-o", "json")[1])
-    assert failed and not any(event["ok"] for event in failed)
+    assert failed and all(incident["outcome"] == "waiting" for incident in failed)
     assert "much longer than usual" not in server.output()
     assert 'msg="Starting tocsin"' in server.output()
 
@@ -292,7 +291,8 @@ def test_cluster_peers_are_shown_by_host_name(ctl):
 
     post_alerts(a.port, alert("DiskFull"))
     url = f"127.0.0.1:{b.port}"
-    wait_for("the peer's event", lambda: host_a in ctl("alert", "history", "--failed", url=url)[1])
+    failures = lambda: get_json(b.port, "/api/v2/tocsin/events?failed=true")["events"]
+    wait_for("the peer's event", lambda: any(event["host"] == host_a for event in failures()))
 
     # Only tocsinctl's verbose text output adds host names: for this replica and for both members.
     show = (f"--alertmanager.url=http://{url}", "cluster", "show", "-o")

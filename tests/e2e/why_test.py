@@ -220,13 +220,13 @@ def test_alert_history_events_are_listed_newest_first():
     )
 
     notified = send_request("filter=alertname%3DToNotify")
-    assert [e["kind"] for e in notified] == ["notification", "group", "alert"], notified
+    assert [e["kind"] for e in notified] == ["notification", "alert"], notified
     assert notified[0]["ok"]
     assert not send_request("filter=alertname%3DDead&kind=notification")[0]["ok"]
     assert call(server.port, "GET", "/api/v2/tocsin/events?limit=0").status == 400
 
 
-def test_alert_history_reports_changes_and_groups_due_to_notify():
+def test_alert_history_records_only_changes_of_state():
     server = Server(config(strict_sink()))
     texts = lambda query: [e["text"] for e in reversed(events(server.port, query))]
     for value in range(20):
@@ -239,19 +239,7 @@ def test_alert_history_reports_changes_and_groups_due_to_notify():
                 },
             )
 
-    # Only the first four of the 19 annotation changes are recorded, once for both senders.
-    changes = ['changed {alertname="ToNotify"} to {value="%d"}' % n for n in (1, 2, 3, 4)]
-    assert texts("kind=alert")[1:] == changes, texts("kind=alert")
-
-    # A second alert joins the group and resolves. The group has one event for each of its sizes.
-    true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"])
-    post_alerts(server.port, host("b"))
-    true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"], "b")
-    post_alerts(server.port, host("b", ends=time.time()))
-    true_reason(server.port, "ToNotify", "the resolution was sent", "b")
-    assert texts("kind=group&receiver=pager") == [
-        'flush due pager for %s {alertname="ToNotify"}' % n for n in ("1 alert", "2 alerts")
-    ]
+    assert texts("kind=alert") == ['firing {alertname="ToNotify"}']
 
     # Editing a silence is an event too.
     made = get_json(
@@ -271,11 +259,7 @@ def test_alert_history_reports_changes_and_groups_due_to_notify():
 
     post_alerts(server.port, alert("ToNotify", {}, {"value": "new"}), alert("Nowhere"))
     wait_for(
-        "two more events",
-        lambda: (
-            [t.split()[0] for t in sorted(texts("kind=alert")[len(before) :])]
-            == ["changed", "firing"]
-        ),
+        "one more event", lambda: texts("kind=alert") == [*before, 'firing {alertname="Nowhere"}']
     )
 
 
@@ -376,12 +360,7 @@ def test_past_notifications_are_not_explained_by_current_routes():
     # Route ToNotify to the receiver without integrations, and group by alertname.
     pathlib.Path(server.config_path).write_text(text.replace("Nowhere", "ToNotify"))
     assert call(server.port, "POST", "/-/reload").status == 200
-    true_reason(
-        server.port,
-        "ToNotify",
-        "(through a route that no longer matches) was notified",
-        "over",
-    )
+    true_reason(server.port, "ToNotify", "pager/webhook[0] was notified", "over")
     true_reason(server.port, "ToNotify", "no longer matches) was notified", "on")
 
 
@@ -433,7 +412,7 @@ def test_alert_omitted_from_notification_is_not_shown_as_notified():
         alert("Refused", {"host": "a"}, ends=time.time()),
         host("h129", ends=time.time()),
     )
-    true_reason(server.port, "Refused", "Z; the resolution is not sent", "a")
+    true_reason(server.port, "Refused", "Z; no notification of the resolution", "a")
     true_reason(server.port, "ToNotify", "Z. pager/webhook[0] was notified", "h129")
 
 

@@ -73,8 +73,8 @@ static void submit(void *arg, struct api_op *op)
         op->attempts = dispatch_list_attempts(fixture.dispatcher, op->arena);
     op->incidents = arena_alloc_array(op->arena, op->incident_alerts_count, sizeof *op->incidents);
     for (size_t i = 0; i < op->incident_alerts_count; i++)
-        op->incidents[i] =
-            dispatch_read_incident(fixture.dispatcher, op->incident_alerts[i], op->arena);
+        op->incidents[i] = dispatch_read_incident(fixture.dispatcher, alert_fixture_wall(&fixture),
+                                                  op->incident_alerts[i], op->arena);
     op->ok = op->type != API_SILENCE_GET || err_set(&op->err, ERR_NOT_FOUND, "silence not found");
     op->done(op);
 }

@@ -103,12 +103,12 @@ def audit_explanations(deployment, rng):
 
 
 @actor(every=10, mode="default")
-def audit_missed_incidents(deployment, rng):
-    """Checks that no incident that a replica has recently listed as missed was in fact paged."""
-    query = f"kind=missed&limit=5000&from={timestamp(time.time() - 1.5 * SETTLED_AFTER_S)}"
+def audit_history(deployment, rng):
+    """Compares the recent incidents that each replica lists with what the receivers got."""
+    query = f"limit=5000&from={timestamp(time.time() - 1.5 * SETTLED_AFTER_S)}"
     for replica in deployment.replicas:
-        answer = replica.json("reader", "GET", "/api/v2/tocsin/events?" + query)
-        for incident in answer["events"] if answer else []:
+        answer = replica.json("reader", "GET", "/api/v2/tocsin/history?" + query)
+        for incident in answer["incidents"] if answer else []:
             deployment.audit.check(replica, incident, incident["labels"], incident["fingerprint"])
 
 

@@ -21,8 +21,10 @@ ALERTING_PAGES = [
     "/metrics",
     *(f"/api/v2/{page}" for page in "alerts alerts/groups receivers silences status".split()),
     *(f"/api/v2/tocsin/{page}" for page in "cluster events flags heartbeats integrations".split()),
-    *(f"/api/v2/tocsin/{page}?{TEAM}" for page in "incident match noise routes why".split()),
-    f"/api/v2/tocsin/events?kind=missed&{TEAM}",
+    *(
+        f"/api/v2/tocsin/{page}?{TEAM}"
+        for page in "history incident match noise routes why".split()
+    ),
 ]
 
 

@@ -147,7 +147,8 @@ struct str history_catch_up_request(struct history_catch_up *catch_up, wall_ms n
 static bool is_alert_event_in(struct period period, const struct history_event *event)
 {
     return (event->kind == HISTORY_FIRING || event->kind == HISTORY_RESOLVED ||
-            event->kind == HISTORY_MUTED || event->kind == HISTORY_OUTCOME) &&
+            event->kind == HISTORY_MUTED || event->kind == HISTORY_OUTCOME ||
+            event->kind == HISTORY_DROPPED) &&
            event->at > period.after && event->at <= period.until;
 }
 

@@ -8,11 +8,9 @@
  *   necessary.
  * - B3: Local events are appended, and the events of peers are inserted by time. An insertion
  *   replaces the affected block with a copy, so its cost does not depend on the age of the event.
- * - B4: HISTORY_CHANGED and HISTORY_DUE events spend a credit that the other events earn, so they
- *   cannot displace them.
- * - B5: Older blocks are replaced with compressed copies. The limit applies to their original
+ * - B4: Older blocks are replaced with compressed copies. The limit applies to their original
  *   size, which determines the size of the file and the time that reading takes.
- * - B6: A compressed block has a sorted list of the keys of its events: hashes of their alerts,
+ * - B5: A compressed block has a sorted list of the keys of its events: hashes of their alerts,
  *   alert names and groups. A view that selects other keys does not decompress it. */
 #include "alert/history/history.h"
 
@@ -32,25 +30,13 @@
 #define EVENT_MAX    ((size_t)64 << 10)
 #define LENGTH_BYTES 4 /* The length that follows each event in a block. */
 #define ITEM_BYTES   9 /* A list item is a fingerprint and a byte for the resolved flag. */
-#define CREDIT_MAX   BLOCK_BYTES
 
 /* The newest blocks are not compressed, because the events of peers are inserted there. */
 #define PLAIN_BLOCKS      4
 #define COMPRESSION_LEVEL 1
 
-/* The most versions of an alert's annotations that are recorded, including the first. */
-#define VERSIONS_MAX 5
-
-/* The state of an unresolved alert, packed into a map value. It is never all zero. */
-union alert_status {
-    struct {
-        uint8_t last; /* The kind of its last event plus 1. */
-        uint8_t versions;
-        uint32_t annotations; /* The hash of the annotations. */
-    };
-    void *word;
-};
-_Static_assert(sizeof(union alert_status) == sizeof(void *), "it is the value of a map");
+/* The key of the HISTORY_DROPPED events, which can concern any alert. */
+#define DROPPED_KEY 1
 
 struct block {
     struct refcount refs;
@@ -60,7 +46,7 @@ struct block {
     /* The range of the events' times, and the latest origin_time(). Only the owner uses them. */
     wall_ms oldest, newest, newest_origin;
 
-    uint32_t *keys; /* See B6. */
+    uint32_t *keys; /* See B5. */
     size_t keys_count;
     uint8_t bytes[];
 };
@@ -70,8 +56,7 @@ struct history {
     size_t bytes, bytes_max; /* The total capacity of the blocks, and its limit. */
     bool is_full, is_catching_up;
     struct buf unsaved, scratch;
-    size_t credit;       /* The remaining credit in bytes (B4). */
-    struct map64 firing; /* Maps fingerprints to union alert_status. */
+    struct int_map64 firing; /* Maps each unresolved alert to the kind of its last event plus 1. */
     history_event_fn *merged;
     void *merged_arg;
 };
@@ -133,7 +118,6 @@ struct history *history_new(size_t bytes_max)
 {
     struct history *history = MEM_NEW(struct history);
     history->bytes_max = bytes_max ? bytes_max : HISTORY_BYTES_MAX;
-    history->credit = CREDIT_MAX;
     return history;
 }
 
@@ -144,7 +128,7 @@ void history_free(struct history *history)
     for (size_t i = 0; i < history->count; i++)
         release_block(history->blocks[i]);
     mem_free(history->blocks);
-    map64_deinit(&history->firing);
+    int_map64_deinit(&history->firing);
     buf_deinit(&history->unsaved);
     buf_deinit(&history->scratch);
     mem_free(history);
@@ -192,7 +176,7 @@ enum history_part history_part_of(const struct history_event *event, fingerprint
     return history_list_is_complete(event) ? HISTORY_PART_NONE : HISTORY_PART_UNKNOWN;
 }
 
-/* ---- keys (B6) ---- */
+/* ---- keys (B5) ---- */
 
 static uint32_t key_of_alert(fingerprint fp)
 {
@@ -214,6 +198,8 @@ static uint32_t key_of_name(struct str text)
 static bool any_key(const struct history_event *event, bool (*test)(void *arg, uint32_t key),
                     void *arg)
 {
+    if (event->kind == HISTORY_DROPPED)
+        return test(arg, DROPPED_KEY);
     if (event->labels.n && (test(arg, key_of_name(labels_get(event->labels, STR("alertname")))) ||
                             test(arg, key_of_alert(labels_fingerprint(event->labels)))))
         return true;
@@ -336,7 +322,7 @@ static struct block *insert_block(struct history *history, size_t index, size_t 
     return block;
 }
 
-/* Establishes B5 and B6. Views keep the blocks that are replaced. */
+/* Establishes B4 and B5. Views keep the blocks that are replaced. */
 static void compress_old_blocks(struct history *history)
 {
     struct buf frame = { 0 };
@@ -414,28 +400,13 @@ static void queue_for_file(struct history *history, struct str encoded)
     buf_str(&history->unsaved, encoded);
 }
 
-/* Earns or spends credit for an event, and returns false if it must be dropped (B4). Annotation
- * changes leave half of the credit for HISTORY_DUE. */
-static bool charge_credit(struct history *history, enum history_kind kind, size_t bytes)
-{
-    ASSERT(history->credit <= CREDIT_MAX); /* B4 */
-    if (kind != HISTORY_CHANGED && kind != HISTORY_DUE)
-        history->credit = min_size(history->credit + bytes / 3, CREDIT_MAX);
-    else if (history->credit >= bytes + (kind == HISTORY_CHANGED ? CREDIT_MAX / 2 : 0))
-        history->credit -= bytes;
-    else
-        return false;
-    return true;
-}
-
 void history_add(struct history *history, const struct history_event *event)
 {
     buf_reset(&history->scratch);
     encode(&history->scratch, event);
 
     /* An event can exceed a block if it has very many labels. */
-    if (history->scratch.n + LENGTH_BYTES > BLOCK_BYTES ||
-        !charge_credit(history, event->kind, history->scratch.n + LENGTH_BYTES))
+    if (history->scratch.n + LENGTH_BYTES > BLOCK_BYTES)
         return;
 
     append(history, entry_of(event, buf_view(&history->scratch)));
@@ -444,19 +415,17 @@ void history_add(struct history *history, const struct history_event *event)
 
 enum history_kind history_last_of(const struct history *history, fingerprint fp)
 {
-    union alert_status status = { .word = map64_get(&history->firing, fp) };
-    return status.last ? (enum history_kind)(status.last - 1) : HISTORY_RESOLVED;
+    const uint64_t stored = int_map64_get(&history->firing, fp);
+    return stored ? (enum history_kind)(stored - 1) : HISTORY_RESOLVED;
 }
 
 static void set_last(struct history *history, fingerprint fp, enum history_kind kind)
 {
     ASSERT(kind == HISTORY_FIRING || kind == HISTORY_MUTED || kind == HISTORY_RESOLVED);
-    union alert_status status = { .word = map64_get(&history->firing, fp) };
-    status.last = (uint8_t)(kind + 1);
     if (kind == HISTORY_RESOLVED)
-        map64_remove(&history->firing, fp);
+        int_map64_remove(&history->firing, fp);
     else
-        map64_put(&history->firing, fp, status.word);
+        int_map64_put(&history->firing, fp, (uint64_t)kind + 1);
 }
 
 void history_add_alert(struct history *history, fingerprint fp, const struct history_event *event)
@@ -466,23 +435,6 @@ void history_add_alert(struct history *history, fingerprint fp, const struct his
         return;
     set_last(history, fp, event->kind);
     history_add(history, event);
-}
-
-bool history_note_annotations(struct history *history, fingerprint fp, uint64_t hash)
-{
-    union alert_status status = { .word = map64_get(&history->firing, fp) };
-    ASSERT(status.versions <= VERSIONS_MAX);
-    if (!status.last || status.versions == VERSIONS_MAX ||
-        (status.versions && status.annotations == (uint32_t)hash))
-        return false;
-    status.versions++;
-    status.annotations = (uint32_t)hash;
-    map64_put(&history->firing, fp, status.word);
-
-    /* The first annotations of a firing are not a change. Without credit, the event would be
-     * formatted only to be dropped (B4). */
-    const size_t typical_bytes = 2048;
-    return status.versions > 1 && history->credit >= CREDIT_MAX / 2 + typical_bytes;
 }
 
 bool history_has_unsaved(const struct history *history)
@@ -529,6 +481,12 @@ static bool decode(struct str rest, struct arena *arena, struct history_event *e
     if (rest.n && !uvarint_take(&rest, &event->ahead_ms))
         return false;
     return rest.n == 0 && event->truncated <= event->count;
+}
+
+/* Earlier versions stored changed annotations as kind 9, and flushes as kind 10 with a receiver. */
+static bool is_obsolete(const struct history_event *event)
+{
+    return event->kind == 9 || (event->kind == HISTORY_DROPPED && event->receiver.n);
 }
 
 /* Decodes an event of a block, which contains only events that were encoded or validated here. */
@@ -713,6 +671,10 @@ size_t history_restore(struct history *history, struct str bytes)
     arena_init(&arena, ARENA_NO_LIMIT);
     while (uvarint_take_str(&bytes, &encoded) && encoded.n + LENGTH_BYTES <= BLOCK_BYTES &&
            decode(encoded, &arena, &event)) {
+        valid_bytes = all - bytes.n;
+        if (is_obsolete(&event))
+            continue;
+
         if (event.node.n && is_late(history, event.at))
             entry_list_add(&late, &arena, entry_of(&event, encoded));
         else
@@ -720,14 +682,8 @@ size_t history_restore(struct history *history, struct str bytes)
 
         /* The recorded state of an alert follows only the observations of this replica. */
         if (!event.node.n && (event.kind == HISTORY_FIRING || event.kind == HISTORY_MUTED ||
-                              event.kind == HISTORY_RESOLVED)) {
-            fingerprint fp = labels_fingerprint(event.labels);
-            set_last(history, fp, event.kind);
-
-            /* The annotations are not persisted, so the next ones count as a change. */
-            history_note_annotations(history, fp, /*hash=*/0);
-        }
-        valid_bytes = all - bytes.n;
+                              event.kind == HISTORY_RESOLVED))
+            set_last(history, labels_fingerprint(event.labels), event.kind);
     }
 
     insert_by_time(history, late);
@@ -799,7 +755,7 @@ void history_merge(struct history *history, wall_ms now, struct str bytes, histo
     arena_init(&arena, ARENA_NO_LIMIT);
     while (uvarint_take_str(&bytes, &encoded) && encoded.n <= BLOCK_BYTES &&
            decode(encoded, &arena, &event)) {
-        if (encoded.n > EVENT_MAX || !event.node.n || event.at <= 0)
+        if (encoded.n > EVENT_MAX || !event.node.n || event.at <= 0 || is_obsolete(&event))
             continue;
         if (history_kind_is_broadcast(event.kind) || (accept && accept(arg, &event)))
             entry_list_add(&received, &arena, entry_of(&event, encoded));
@@ -907,18 +863,28 @@ void history_view_free(struct history_view *view)
 void history_view_select_alert(struct history_view *view, fingerprint fp)
 {
     add_key(&view->selected, key_of_alert(fp));
+    add_key(&view->selected, DROPPED_KEY);
 }
 
 void history_view_select_name(struct history_view *view, struct str alertname)
 {
     add_key(&view->selected, key_of_name(alertname));
+    add_key(&view->selected, DROPPED_KEY);
 }
 
 static bool selects_block(const struct history_view *view, const struct block *block)
 {
     if (view->selected.count == 0 || !block->compressed_bytes)
         return true;
-    for (size_t cursor = 0; block->keys_count && map64_next(&view->selected, &cursor);) {
+
+    /* The smaller of the two sets determines the cost. */
+    if (view->selected.count > block->keys_count) {
+        for (size_t i = 0; i < block->keys_count; i++)
+            if (map64_get(&view->selected, block->keys[i]))
+                return true;
+        return false;
+    }
+    for (size_t cursor = 0; map64_next(&view->selected, &cursor);) {
         const uint32_t key = (uint32_t)map64_key_at(&view->selected, cursor);
         if (bsearch(&key, block->keys, block->keys_count, sizeof key, mem_compare_u32))
             return true;

@@ -48,11 +48,8 @@ enum history_kind {
     /* A flush omitted the alert for the first time. labels is set, text is the cause, and seconds
      * is the longest that it can have been muted. */
     HISTORY_MUTED,
-    /* labels is set, and text holds the new annotations or describes missing data. */
-    HISTORY_CHANGED,
-    /* A group that gained alerts started a flush. group, receiver (as in "pager") and count are
-     * set. */
-    HISTORY_DUE,
+    /* A limit dropped `count` reports of alerts in the last `seconds`. */
+    HISTORY_DROPPED = 10,
     HISTORY_OUTCOME, /* What became of an incident. dispatch/outcomes.h encodes and decodes it. */
     HISTORY_KINDS,
 };
@@ -106,8 +103,7 @@ struct history *history_new(size_t bytes_max);
 /* Frees the history. Existing views remain valid. */
 void history_free(struct history *history);
 
-/* Adds a copy of the event. Its strings are truncated to 64 KiB in total. HISTORY_CHANGED and
- * HISTORY_DUE events are dropped if they would take more than a quarter of the history. */
+/* Adds a copy of the event. Its strings are truncated to 64 KiB in total. */
 void history_add(struct history *history, const struct history_event *event);
 
 /* Returns the last recorded state of an alert: HISTORY_FIRING, HISTORY_MUTED or HISTORY_RESOLVED.
@@ -116,11 +112,6 @@ enum history_kind history_last_of(const struct history *history, fingerprint fp)
 
 /* Adds an event of one of those three kinds if it changes the alert's recorded state. */
 void history_add_alert(struct history *history, fingerprint fp, const struct history_event *event);
-
-/* Records the hash of a firing alert's annotations, and returns true if they changed. Only the
- * first few changes of a firing are reported, because an annotation with a measured value changes
- * on every evaluation. */
-bool history_note_annotations(struct history *history, fingerprint fp, uint64_t hash);
 
 /* Appends an encoded event for the other replicas. */
 void history_write(struct buf *out, const struct history_event *event);
@@ -184,8 +175,8 @@ void history_view_free(struct history_view *view);
  *   notification lists only its first alerts.
  * - select_name: the events whose labels or group key have this alertname.
  *
- * A few other events may remain, so the reader must still check each one. Call the functions before
- * reading, or between two passes. The arguments are borrowed for the call. */
+ * The HISTORY_DROPPED events and a few others remain, so the reader must still check each one. Call
+ * the functions before reading, or between two passes. The arguments are borrowed for the call. */
 void history_view_select_alert(struct history_view *view, fingerprint fp);
 void history_view_select_name(struct history_view *view, struct str alertname);
 

@@ -263,9 +263,17 @@ void api_read_incidents(const struct api_op *op, const struct map64 *only, struc
     for (size_t cursor = 0; only && map64_next(only, &cursor);)
         history_view_select_alert(op->history, map64_key_at(only, cursor));
     history_view_visit(op->history, read_record, &(struct record_reader){ op->user, only, set });
-    for (size_t i = 0; i < op->incident_alerts_count; i++)
+    for (size_t i = 0; i < op->incident_alerts_count && !api_cancelled(op->user); i++)
         if (op->incidents[i].deliveries_count)
             incident_set_add(set, &op->incidents[i]);
+}
+
+struct str api_outcome_name(const struct incident_record *record,
+                            const struct incident_delivery *delivery)
+{
+    if (incident_is_waiting(record, delivery))
+        return STR("waiting");
+    return outcome_name(incident_outcome(record, delivery));
 }
 
 static void write_delivery(struct json_writer *w, const struct incident_record *record,
@@ -274,7 +282,7 @@ static void write_delivery(struct json_writer *w, const struct incident_record *
     struct buf reason = { 0 };
     incident_write_reason(&reason, record, delivery);
     jw_kv(w, STR("receiver"), delivery->to->integration);
-    jw_kv(w, STR("outcome"), outcome_name(incident_outcome(record, delivery)));
+    jw_kv(w, STR("outcome"), api_outcome_name(record, delivery));
     if (delivery->notified_at)
         api_write_time(w, STR("notifiedAt"), wire_time_from_ms(delivery->notified_at));
     else
@@ -282,21 +290,99 @@ static void write_delivery(struct json_writer *w, const struct incident_record *
     buf_deinit(&reason);
 }
 
+/* Writes the attempts that have followed the first notification of a delivery. */
+static void write_later_attempts(struct json_writer *w, const struct incident_delivery *delivery,
+                                 const struct last_attempt *last)
+{
+    /* The event of the first notification has a slightly later time than its record. */
+    const int64_t margin_ms = 5000;
+    if (last->sent_at - margin_ms > delivery->notified_at)
+        api_write_time(w, STR("lastSentAt"), wire_time_from_ms(last->sent_at));
+    if (last->failed_at) {
+        api_write_time(w, STR("failedAt"), wire_time_from_ms(last->failed_at));
+        jw_kv(w, STR("error"), last->error);
+    }
+}
+
 void api_write_incident(struct json_writer *w, const struct incident_record *record,
-                        const struct incident_delivery *deciding)
+                        const struct incident_delivery *deciding,
+                        const struct last_attempt *attempts)
 {
     api_write_time(w, STR("beganAt"), wire_time_from_ms(incident_shown_start(record, deciding)));
     if (record->ended_at)
         api_write_time(w, STR("endedAt"), wire_time_from_ms(record->ended_at));
+    if (record->is_firing)
+        jw_kv_bool(w, STR("firing"), true);
     write_delivery(w, record, deciding);
 
     jw_key_array(w, STR("deliveries"));
     for (size_t i = 0; i < record->deliveries_count; i++) {
-        if (record->deliveries[i].reason == REASON_NOT_DUE)
+        const struct incident_delivery *delivery = &record->deliveries[i];
+        if (delivery->reason == REASON_NOT_DUE)
             continue;
         jw_object(w);
-        write_delivery(w, record, &record->deliveries[i]);
+        write_delivery(w, record, delivery);
+        const enum route_kind kind = route_kind_of_key(delivery->to->derivation);
+        if (kind != ROUTE_CONFIGURED)
+            jw_kv(w, STR("kind"), kind == ROUTE_FALLBACK ? STR("fallback") : STR("escalation"));
+        if (attempts && delivery->notified_at)
+            write_later_attempts(w, delivery, &attempts[i]);
         jw_object_end(w);
     }
+    jw_array_end(w);
+}
+
+/* ---- Omissions ---- */
+
+void api_omissions_add(struct history_omissions *omissions, const struct history_event *event)
+{
+    if (event->kind != HISTORY_DROPPED || event->at < omissions->from ||
+        history_happened_at(event) > omissions->to)
+        return;
+    if (omissions->dropped_count == 0)
+        omissions->dropped_from = history_happened_at(event);
+    omissions->dropped_to = event->at;
+    omissions->dropped_count += event->count;
+}
+
+static const char *time_text(struct arena *arena, wall_ms time)
+{
+    struct buf text = { 0 };
+    rfc3339_write_ms(&text, wire_time_from_ms(time));
+    return arena_str_take(arena, &text).p;
+}
+
+void api_omissions_write(const struct history_omissions *omissions, struct arena *arena,
+                         struct json_writer *w)
+{
+    const struct history_extent *extent = &omissions->extent;
+    const bool begins_later = omissions->from < extent->oldest;
+    if (!begins_later && !extent->is_catching_up && omissions->dropped_count == 0)
+        return;
+
+    jw_key_array(w, STR("warnings"));
+    if (extent->oldest == INT64_MAX)
+        jw_str(w, STR("The history is empty or disabled."));
+    else if (begins_later && extent->is_full)
+        jw_str(
+            w,
+            arena_printf(
+                arena,
+                "The history is full, and has dropped the period before %s (--history.max-size).",
+                time_text(arena, extent->oldest)));
+    else if (begins_later)
+        jw_str(w, arena_printf(arena, "The history has no records from before %s.",
+                               time_text(arena, extent->oldest)));
+
+    if (extent->is_catching_up)
+        jw_str(w, STR("This replica is still fetching the history from its peers."));
+    if (omissions->dropped_count > 0)
+        jw_str(w, arena_printf(arena,
+                               "Alerts may be missing: --alerts.per-alertname-limit or the memory "
+                               "limit dropped %llu alert%s, counting resends, between %s and %s.",
+                               (unsigned long long)omissions->dropped_count,
+                               omissions->dropped_count == 1 ? "" : "s",
+                               time_text(arena, omissions->dropped_from),
+                               time_text(arena, omissions->dropped_to)));
     jw_array_end(w);
 }

@@ -68,9 +68,31 @@ void delivery_index_write_integrations(struct delivery_index *index);
 void api_read_incidents(const struct api_op *op, const struct map64 *only,
                         struct incident_set *set);
 
-/* Writes the members of an object for the record. Its outcome is that of the delivery
- * `deciding`. */
+/* Returns the outcome of a delivery as reports show it, which may also be "waiting". */
+struct str api_outcome_name(const struct incident_record *record,
+                            const struct incident_delivery *delivery);
+
+/* Writes the members of an object for the record. Its outcome is that of the delivery `deciding`.
+ * `attempts` is NULL, or has one element for each delivery of the record. */
 void api_write_incident(struct json_writer *w, const struct incident_record *record,
-                        const struct incident_delivery *deciding);
+                        const struct incident_delivery *deciding,
+                        const struct last_attempt *attempts);
+
+/* What a report about the period from `from` to `to` lacks. */
+struct history_omissions {
+    wall_ms from, to;
+    struct history_extent extent;
+
+    /* The reports of alerts that limits have dropped in the period, and when. */
+    uint64_t dropped_count;
+    wall_ms dropped_from, dropped_to;
+};
+
+/* Counts the event if it is a HISTORY_DROPPED of the period. Events must be added oldest first. */
+void api_omissions_add(struct history_omissions *omissions, const struct history_event *event);
+
+/* Writes the member `warnings` with a sentence for each omission, unless there is none. */
+void api_omissions_write(const struct history_omissions *omissions, struct arena *arena,
+                         struct json_writer *w);
 
 #endif

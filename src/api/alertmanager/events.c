@@ -1,9 +1,9 @@
 /* GET /api/v2/tocsin/events returns history events, newest first. It takes these parameters:
  *
  * - filter matches the labels of an alert, and the notifications that included the alert.
- * - fingerprint selects one alert, receiver a receiver by name, and group a group by ID.
- * - kind is alert, group, notification, silence or cluster. The kind missed lists instead the
- *   incidents that ended as missed or unknown, either for all receivers or for the given one.
+ * - fingerprint selects one alert and the events that list it.
+ * - receiver selects a receiver by name, and group a group by ID.
+ * - kind is alert, notification, silence or cluster.
  * - from and to bound the time, and limit bounds the number of events.
  * - latest=true returns only the last event for each integration of a group.
  * - failed=true returns only failed notifications.
@@ -11,11 +11,10 @@
  *
  * The handler scans a view of the history outside the alert thread, until it has enough events or
  * reaches the end. */
-#include "api/alertmanager/deliveries_int.h"
 #include "api/alertmanager/events_int.h"
+#include "api/alertmanager/listing_int.h"
 #include "base/json/writer.h"
 #include "base/map.h"
-#include "base/mem.h"
 #include "base/num.h"
 #include "model/matcher_effort.h"
 
@@ -24,6 +23,7 @@
 /* Events are out of order if the clock was set back, so the scan continues this far past `from`. */
 #define SKEW_MS 60000
 
+/* The kinds without an entry are not listed. */
 static const struct {
     const char *kind, *text;
 } event_types[HISTORY_KINDS] = {
@@ -36,8 +36,6 @@ static const struct {
     [HISTORY_JOINED] = { "cluster", "joined" },
     [HISTORY_LEFT] = { "cluster", "left" },
     [HISTORY_MUTED] = { "alert", "muted" },
-    [HISTORY_CHANGED] = { "alert", "changed" },
-    [HISTORY_DUE] = { "group", "flush due" },
 };
 
 static const char *const route_kind_suffixes[] = {
@@ -139,16 +137,7 @@ struct event_query {
 
     /* Fingerprints of the history's alerts that match or do not match the filter. */
     struct map64 wanted, unwanted;
-
-    /* With kind=missed, all records and the struct labels of each missed alert. */
-    struct incident_set records;
-    struct map64 missed;
 };
-
-struct str api_event_receiver(const struct history_event *event)
-{
-    return event->kind == HISTORY_DUE ? event->receiver : destination_receiver(event->receiver);
-}
 
 /* Implements latest=true. Returns false if a newer event for the same group and integration has
  * been seen. */
@@ -162,17 +151,24 @@ static bool is_latest(struct event_query *query, const struct history_event *eve
     return !was_seen;
 }
 
+static bool concerns_alert(const struct history_event *event, fingerprint fp)
+{
+    const enum history_part part = history_part_of(event, fp);
+    return part == HISTORY_PART_FIRING || part == HISTORY_PART_RESOLVED ||
+           labels_fingerprint(event->labels) == fp;
+}
+
 /* Applies all parameters except filter. */
 static bool passes_parameters(struct event_query *query, const struct history_event *event)
 {
     if (event->at < query->from || event->at > query->to ||
         (query->kind.n && !str_eq(query->kind, str_c(event_types[event->kind].kind))))
         return false;
-    if ((query->alert && query->alert != labels_fingerprint(event->labels)) ||
-        (query->receiver.n && !str_eq(query->receiver, api_event_receiver(event))))
+    if ((query->alert && !concerns_alert(event, query->alert)) ||
+        (query->receiver.n && !str_eq(query->receiver, destination_receiver(event->receiver))))
         return false;
     if (query->group &&
-        query->group != notification_group_id(event->group, api_event_receiver(event)))
+        query->group != notification_group_id(event->group, destination_receiver(event->receiver)))
         return false;
     return is_latest(query, event) && (!query->failed || event->kind == HISTORY_FAILED);
 }
@@ -227,7 +223,8 @@ static void write_event(struct json_writer *w, const struct history_event *event
     if (event->receiver.n) {
         jw_kv(w, STR("receiver"), event->receiver);
         buf_reset(&text);
-        fingerprint_write(&text, notification_group_id(event->group, api_event_receiver(event)));
+        fingerprint_write(
+            &text, notification_group_id(event->group, destination_receiver(event->receiver)));
         jw_kv(w, STR("groupId"), buf_view(&text));
     }
 
@@ -250,8 +247,6 @@ static void events_end(void *arg)
     map64_deinit(&query->seen);
     map64_deinit(&query->wanted);
     map64_deinit(&query->unwanted);
-    map64_deinit(&query->missed);
-    incident_set_deinit(&query->records);
     matchers_deinit(&query->filters);
 }
 
@@ -341,7 +336,7 @@ static void write_events(struct api_op *op)
         if (!history_view_next(op->history, &scratch, &event) || event.at < query->from - SKEW_MS)
             break;
         position = next_position(position, event.at);
-        if (event.kind == HISTORY_OUTCOME || !passes_parameters(query, &event) ||
+        if (!event_types[event.kind].kind || !passes_parameters(query, &event) ||
             precedes(position, query->cursor))
             continue;
 
@@ -356,97 +351,16 @@ static void write_events(struct api_op *op)
     end_page(op, &w, found > query->limit ? &position : NULL);
 }
 
-/* ---- Missed incidents ---- */
-
-/* A record has only a fingerprint, so its labels come from the events of the alert. */
-static bool read_missed_labels(void *arg, const struct history_event *event)
-{
-    const struct api_call *call = arg;
-    struct event_query *query = call->op.state;
-    struct labels *labels =
-        event->labels.n ? map64_get(&query->missed, labels_fingerprint(event->labels)) : NULL;
-    if (labels && labels->n == 0)
-        *labels = labels_copy(call->req->arena, event->labels);
-    return !api_cancelled(call);
-}
-
-/* Applies all parameters except filter. */
-static bool is_missed(const struct event_query *query, const struct incident_record *record)
-{
-    if (!record->ended_at || record->ended_at < query->from || record->ended_at > query->to ||
-        (query->alert && query->alert != record->fp))
-        return false;
-    const struct incident_delivery *deciding = incident_deciding(record, query->receiver);
-    return deciding && incident_outcome(record, deciding) >= OUTCOME_MISSED &&
-           (!query->failed || outcome_reason_is_failure(deciding->reason));
-}
-
-static int by_latest_end(const void *a, const void *b)
-{
-    const struct incident_record *x = a, *y = b;
-    if (x->ended_at != y->ended_at)
-        return x->ended_at > y->ended_at ? -1 : 1;
-    return (x->fp > y->fp) - (x->fp < y->fp);
-}
-
-/* Returns copies of the records that is_missed() selects, latest first, and finds their labels. */
-static struct incident_record *find_missed(struct api_op *op, size_t *count)
-{
-    struct event_query *query = op->state;
-    api_read_incidents(op, /*only=*/NULL, &query->records);
-
-    struct incident_record *missed = NULL;
-    const struct incident_record *record;
-    size_t capacity = 0;
-    for (size_t cursor = 0; (record = map64_next(&query->records.latest, &cursor)) != NULL;) {
-        for (; record; record = record->older) {
-            if (!is_missed(query, record))
-                continue;
-            ARENA_RESERVE(op->arena, missed, capacity, *count + 1);
-            missed[(*count)++] = *record;
-            map64_put(&query->missed, record->fp, ARENA_NEW(op->arena, struct labels));
-        }
-    }
-    mem_sort(missed, *count, sizeof *missed, by_latest_end);
-    if (*count > 0)
-        history_view_visit(op->history, read_missed_labels, op->user);
-    return missed;
-}
-
-static void write_missed(struct api_op *op)
-{
-    struct event_query *query = op->state;
-    if (!api_op_ok(op, 503, events_end))
-        return;
-    size_t count = 0;
-    const struct incident_record *missed = find_missed(op, &count);
-
-    struct json_writer w;
-    api_body_begin(op->user, &w);
-    jw_object(&w);
-    jw_key_array(&w, STR("events"));
-    struct event_position position = { .at = INT64_MAX };
-    int64_t found = 0;
-    for (size_t i = 0; i < count && !api_cancelled(op->user); i++) {
-        const struct labels *labels = map64_get(&query->missed, missed[i].fp);
-        position = next_position(position, missed[i].ended_at);
-        if (precedes(position, query->cursor) || !api_matches(op->user, &query->filters, *labels))
-            continue;
-        found++;
-        if (found > query->limit)
-            break;
-
-        jw_object(&w);
-        api_write_incident(&w, &missed[i], incident_deciding(&missed[i], query->receiver));
-        jw_kv(&w, STR("fingerprint"),
-              arena_printf(op->arena, "%016llx", (unsigned long long)missed[i].fp));
-        api_write_labels(&w, STR("labels"), *labels);
-        jw_object_end(&w);
-    }
-    end_page(op, &w, found > query->limit ? &position : NULL);
-}
-
 /* ---- Parameters ---- */
+
+static bool check_kind(struct api_call *call, struct str kind)
+{
+    for (size_t i = 0; i < HISTORY_KINDS; i++)
+        if (event_types[i].kind && str_eq(kind, str_c(event_types[i].kind)))
+            return true;
+    return kind.n == 0 ||
+           api_respond_bad(call, STR("kind: alert, notification, silence or cluster"));
+}
 
 static bool read_cursor(struct api_call *call, struct event_position *cursor)
 {
@@ -484,7 +398,7 @@ void api_get_events(struct api_call *call)
     query->limit = LIMIT_DEFAULT;
     query->to = INT64_MAX;
 
-    if (!listing_param_limit(call, &query->limit) ||
+    if (!check_kind(call, query->kind) || !listing_param_limit(call, &query->limit) ||
         !api_event_param_time(call, STR("from"), &query->from) ||
         !api_event_param_time(call, STR("to"), &query->to) ||
         !listing_param_id(call, STR("fingerprint"), &query->alert) ||
@@ -493,6 +407,5 @@ void api_get_events(struct api_call *call)
         return;
 
     call->op.state = query;
-    incident_set_init(&query->records, call->req->arena);
-    api_submit(call, API_HISTORY, str_eq(query->kind, STR("missed")) ? write_missed : write_events);
+    api_submit(call, API_HISTORY, write_events);
 }

@@ -1,12 +1,8 @@
-/* The parts of the event search that the noise report shares. They may be called on any thread. */
+/* The parts of the event search that other reports share. They may be called on any thread. */
 #ifndef TOCSIN_API_ALERTMANAGER_EVENTS_INT_H
 #define TOCSIN_API_ALERTMANAGER_EVENTS_INT_H
 
 #include "api/api.h"
-
-/* Returns the receiver name, which points into the event. Notification events store the
- * integration, as in "<receiver>/webhook[0]". */
-struct str api_event_receiver(const struct history_event *event);
 
 /* Applies a filter to an event's labels. A group has only some labels of its alerts, so matchers
  * on other labels are skipped; at least one matcher must apply. */

@@ -1,6 +1,6 @@
-/* GET /api/v2/tocsin/noise aggregates the alert history for the noise report and for the timeline
- * of the History page. This file reads the parameters and writes the response, which
- * docs/reference/openapi.yaml describes. The alert thread only provides the views. */
+/* GET /api/v2/tocsin/noise aggregates the alert history for the noise report. This file reads the
+ * parameters and writes the response, which docs/reference/openapi.yaml describes. The alert thread
+ * only provides the views. */
 #include "api/alertmanager/events_int.h"
 #include "api/alertmanager/listing_int.h"
 #include "api/alertmanager/noise_report.h"
@@ -25,12 +25,6 @@ static const struct {
     [NOISE_FIRING_MS] = { "firingMs", "firing-time" },
     [NOISE_ACKS] = { "acks", "acks" },
     [NOISE_ACK_MS] = { "medianAckMs", "ack-time" },
-};
-
-static const char *const series_keys[NOISE_SERIES] = {
-    [NOISE_SERIES_NOTIFICATIONS] = "notifications",
-    [NOISE_SERIES_FAILURES] = "failures",
-    [NOISE_SERIES_FIRING] = "firing",
 };
 
 struct noise_request {
@@ -78,12 +72,10 @@ static void write_row(struct json_writer *w, const struct noise_query *query,
 
     if (row->buckets) {
         jw_key_object(w, STR("series"));
-        for (size_t series = 0; series < NOISE_SERIES; series++) {
-            jw_key_array(w, str_c(series_keys[series]));
-            for (size_t i = 0; i < query->buckets_count; i++)
-                jw_u64(w, row->buckets[i].values[series]);
-            jw_array_end(w);
-        }
+        jw_key_array(w, STR("notifications"));
+        for (size_t i = 0; i < query->buckets_count; i++)
+            jw_u64(w, row->buckets[i]);
+        jw_array_end(w);
         jw_object_end(w);
     }
     jw_object_end(w);

@@ -131,16 +131,8 @@ static void advance_firing(const struct replay *replay, struct tally *tally, wal
     if (until < since)
         return;
     tally->firing_since = until;
-    if (tally->firing == 0)
-        return;
-
-    tally->row.figures[NOISE_FIRING_MS] += until - since;
-    if (!tally->row.buckets)
-        return;
-    for (size_t i = bucket_index(replay, since); i <= bucket_index(replay, until); i++) {
-        uint32_t *peak = &tally->row.buckets[i].values[NOISE_SERIES_FIRING];
-        *peak = max_u32(*peak, tally->firing);
-    }
+    if (tally->firing > 0)
+        tally->row.figures[NOISE_FIRING_MS] += until - since;
 }
 
 static void set_firing(struct replay *replay, struct alert_track *alert, wall_ms at, bool firing)
@@ -244,10 +236,8 @@ static void count_notification(const struct replay *replay, struct tally *tally,
 
     const bool sent = event->kind == HISTORY_SENT;
     tally->row.figures[sent ? NOISE_NOTIFICATIONS : NOISE_FAILURES]++;
-    if (tally->row.buckets) {
-        struct noise_bucket *bucket = &tally->row.buckets[bucket_index(replay, event->at)];
-        bucket->values[sent ? NOISE_SERIES_NOTIFICATIONS : NOISE_SERIES_FAILURES]++;
-    }
+    if (sent && tally->row.buckets)
+        tally->row.buckets[bucket_index(replay, event->at)]++;
 }
 
 /* Returns true if the group has a label that one of the filters tests. */
@@ -261,7 +251,7 @@ static bool filters_apply_to(const struct matchers *filters, struct labels group
 
 static void replay_notification(struct replay *replay, const struct history_event *event)
 {
-    const struct str receiver_name = api_event_receiver(event);
+    const struct str receiver_name = destination_receiver(event->receiver);
     if (replay->query->receiver.n && !str_eq(replay->query->receiver, receiver_name))
         return;
     struct tally *receiver = tally_get(replay, &replay->receivers, receiver_name);

@@ -23,16 +23,6 @@ enum noise_figure {
     NOISE_FIGURES,
 };
 
-enum noise_series {
-    NOISE_SERIES_NOTIFICATIONS,
-    NOISE_SERIES_FAILURES,
-    NOISE_SERIES_FIRING, /* The most alerts that fired at once. It is 0 for a receiver. */
-    NOISE_SERIES,
-};
-struct noise_bucket {
-    uint32_t values[NOISE_SERIES];
-};
-
 struct noise_query {
     wall_ms from, to; /* Both are inclusive. */
     struct matchers filters;
@@ -49,8 +39,8 @@ struct noise_query {
 struct noise_row {
     struct str name;
     int64_t figures[NOISE_FIGURES];
-    int64_t outcomes[OUTCOMES];   /* Incidents. In a receiver's row, by their outcome there. */
-    struct noise_bucket *buckets; /* NULL if the query has none. */
+    int64_t outcomes[OUTCOMES]; /* Incidents. In a receiver's row, by their outcome there. */
+    uint32_t *buckets;          /* The notifications in each, or NULL if the query has none. */
 };
 struct noise_table {
     struct noise_row *rows; /* In descending order of the query's figure. */

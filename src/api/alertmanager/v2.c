@@ -242,6 +242,7 @@ static const struct api_route routes[] = {
       CLASS_CRITICAL,
       ANY_MEDIA_TYPE },
     { { "GET", "/tocsin/match" }, api_get_match, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/history" }, api_get_history, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/events" }, api_get_events, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/noise" }, api_get_noise, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/routes" }, api_get_routes, ACCESS_READ, CLASS_READ, 0 },

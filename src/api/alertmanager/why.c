@@ -3,17 +3,20 @@
  *
  *      route -> group -> muting -> the notifications to each integration, and their senders
  *
- * If no firing alert has the labels, the response gives the state of the alerting rule, the history
- * of the last such alert, and the routes that a new one would match.
+ * An incident that has ended is explained from its record and its events alone, because the
+ * configuration may have changed since. That is the alert's last incident, or with time= the last
+ * one that had begun by then. If no alert has had the labels, the response gives the state of the
+ * alerting rule and the routes that a new alert would match.
  *
- * The record of the incident decides who was notified, regardless of the current routes. The group
- * supplies its last attempt. The history's events only add details: the last sender, the cause of
- * muting and the resolution.
+ * The record of the incident decides who was notified. The group of a firing alert supplies its
+ * last attempt. The history's events only add details: the last sender, the cause of muting and the
+ * resolution.
  *
  * The handler fetches the groups, the silences and the history, in which it finds the alerts. With
  * their routes known, it then fetches their records. */
 #include "alert/naming.h"
 #include "api/alertmanager/deliveries_int.h"
+#include "api/alertmanager/events_int.h"
 #include "api/alertmanager/why_int.h"
 #include "api/time_param.h"
 #include "base/minmax.h"
@@ -26,15 +29,21 @@
 #define PATHS_MAX            128
 #define CONFIGURED_PATHS_MAX 32
 
+/* The most other incidents of an alert that are described. */
+#define OTHERS_MAX 5
+
+/* Without a route and its group_interval, notifications within this time count as duplicates. */
+#define DUPLICATE_MS 60000
+
 /* What is known about the alert at one integration of one route. */
 struct integration_state {
     struct integration_state *next;
     struct destination_name to;
-    const struct route_path *path; /* NULL if the alert no longer matches the route. */
+    const struct route_path *path; /* NULL unless the alert fires and matches the route. */
     struct api_nflog_entry logged;
     struct incident_delivery delivery; /* Zeroed if the record has none. */
-    bool omits_resolved, resolves_muted;
-    bool is_repeated; /* An earlier route leads to the same destination. */
+    bool awaits_resolution; /* It has yet to get the resolution, and muting does not prevent it. */
+    bool is_repeated;       /* An earlier route leads to the same destination. */
 
     /* The last two notifications that had the alert as firing, and the last attempt that had it as
      * resolved. `at` is 0 if there is none. */
@@ -48,15 +57,28 @@ struct route_path {
         muted_by_interval; /* Describes the time interval that mutes the route now, if any. */
 };
 
+/* An incident of the alert other than the one that is explained. */
+struct other_incident {
+    const struct incident_record *record;
+    const struct incident_delivery *deciding;
+    struct str muted_by; /* The text of its HISTORY_MUTED event. */
+};
+
 /* One alert, or label set, that the response explains. */
 struct subject {
     const struct dispatch_alert_row *firing; /* NULL if no firing alert has the labels. */
 
-    wall_ms starts_at; /* The start of its last firing in the history, or 0. */
+    wall_ms starts_at;     /* The start of its last firing in the history, or 0. */
+    wall_ms next_began_at; /* The start of the following incident, or INT64_MAX. */
 
-    /* Its last incident, and the delivery that decides the outcome. Both are NULL if unknown. */
+    /* The explained incident, and the delivery that decides the outcome. Both are NULL if
+     * unknown. */
     const struct incident_record *record;
     const struct incident_delivery *deciding;
+
+    struct other_incident others[OTHERS_MAX]; /* The latest first. */
+    size_t others_count, others_total;
+    struct history_omissions omissions;
 
     /* When the last alert with the labels resolved, or 0 if it is firing or unknown. */
     wall_ms resolved_at;
@@ -81,6 +103,7 @@ struct why {
     size_t subjects_count;
     struct map64 matching; /* The fingerprints of all alerts that match. */
     fingerprint wanted_fp; /* A value of 0 selects any matching alert. */
+    wall_ms time; /* Incidents that began later are not explained. The default is INT64_MAX. */
     struct silence_view *silences;
     struct incident_set records;
     struct map64 by_fingerprint;  /* The subjects. */
@@ -224,7 +247,7 @@ static void find_subjects(const struct api_call *call, struct why *why)
     for (size_t i = 0; i < view->alerts_count; i++) {
         const struct dispatch_alert_row *row = &view->alerts[i];
         if ((why->wanted_fp && why->wanted_fp != row->alert->fp) ||
-            !listing_matches(&why->listing, row))
+            row->incident.began_at > why->time || !listing_matches(&why->listing, row))
             continue;
 
         map64_put(&why->matching, row->alert->fp, why);
@@ -243,7 +266,10 @@ static void find_subjects(const struct api_call *call, struct why *why)
         spelling_consider(&why->similar_name,
                           alert_label_value(view->alerts[i].alert, STR("alertname")));
 
-    struct why_rule rule = why_rule_find(call, &why->listing);
+    /* The current state of a rule says nothing about an earlier time. */
+    struct why_rule rule = { .labels = listing_filter_labels(&why->listing) };
+    if (why->time == INT64_MAX)
+        rule = why_rule_find(call, &why->listing);
 
     /* Restrict the history to this alert, and exclude other alerts of the same rule. */
     if (rule.is_active && !why->wanted_fp)
@@ -338,23 +364,29 @@ static void keep_event(struct why *why, struct history_event *kept,
                                     .host = keep_text(arena, kept->host, event->host) };
 }
 
+/* Sets the time and the cause of the subject's end from a HISTORY_RESOLVED event. */
+static void set_end(struct why *why, struct subject *subject, const struct history_event *event)
+{
+    subject->resolved_at = history_happened_at(event);
+    subject->expired = str_eq(event->text, STR(HISTORY_EXPIRED_TEXT));
+    subject->no_data =
+        keep_text(why->listing.arena, subject->no_data, subject->expired ? STR_EMPTY : event->text);
+}
+
 /* Makes the alert of its last event the subject. An expiry enters the history only at the group's
  * next flush, so an alert without a resolved event is treated as expired. */
 static void adopt_resolved_alert(struct why *why, struct subject *subject,
                                  const struct history_event *event)
 {
-    const struct dispatch_alert_row *row =
-        row_of(why->listing.view, labels_fingerprint(event->labels));
-
-    subject->expired =
-        event->kind != HISTORY_RESOLVED || str_eq(event->text, STR(HISTORY_EXPIRED_TEXT));
-    if (!subject->expired)
-        subject->no_data = arena_str(why->listing.arena, event->text);
-    if (event->kind == HISTORY_RESOLVED)
-        subject->resolved_at = history_happened_at(event);
-    else
-        subject->resolved_at = wire_time_to_ms(row ? row->ends_at : why->listing.now);
     subject->labels = labels_copy(why->listing.arena, event->labels);
+    if (event->kind == HISTORY_RESOLVED) {
+        set_end(why, subject, event);
+    } else if (why->time == INT64_MAX) {
+        const struct dispatch_alert_row *row =
+            row_of(why->listing.view, labels_fingerprint(event->labels));
+        subject->resolved_at = wire_time_to_ms(row ? row->ends_at : why->listing.now);
+        subject->expired = true;
+    }
 }
 
 /* Counts the alert of an event if it is a further match, and explains it if there is room. The
@@ -373,7 +405,7 @@ static void add_resolved_match(struct why *why, const struct history_event *even
     api_hold(why->listing.call, 2 * sizeof(struct map64_slot));
 }
 
-/* Finds the resolved alerts that match, the last firing of each subject, and what muted it. */
+/* Finds the resolved alerts that match, and the last firing of each subject. */
 static void read_firings(struct why *why, struct history_view *history)
 {
     const struct str name = labels_get(listing_filter_labels(&why->listing), STR("alertname"));
@@ -385,16 +417,15 @@ static void read_firings(struct why *why, struct history_view *history)
     struct history_event event;
     while (!api_cancelled(why->listing.call) &&
            history_view_next(history, &why->listing.scratch, &event)) {
-        if (event.labels.n)
+        /* A silence can have begun long before the alert that it mutes. */
+        const wall_ms at = event.kind == HISTORY_MUTED ? event.at : history_happened_at(&event);
+        const bool counts = event.labels.n && at <= why->time;
+        if (counts)
             add_resolved_match(why, &event);
-        for (size_t i = 0; i < why->subjects_count; i++) {
+        for (size_t i = 0; counts && event.kind == HISTORY_FIRING && i < why->subjects_count; i++) {
             struct subject *subject = &why->subjects[i];
-            if (subject->starts_at || !labels_eq(event.labels, subject->labels))
-                continue;
-            if (event.kind == HISTORY_FIRING)
-                subject->starts_at = history_happened_at(&event);
-            else if (event.kind == HISTORY_MUTED)
-                keep_event(why, &subject->muted_event, &event);
+            if (!subject->starts_at && labels_eq(event.labels, subject->labels))
+                subject->starts_at = at;
         }
         arena_reset(&why->listing.scratch);
     }
@@ -427,66 +458,145 @@ static struct integration_state *add_integration(struct why *why, struct subject
     return integration;
 }
 
-/* Sets the record of the subject, and lists the integrations of its routes and of that record. */
-static void find_integrations(struct why *why, struct subject *subject)
+/* Selects the record that the response explains, and lists the alert's other incidents. */
+static void find_record(struct why *why, struct subject *subject)
 {
-    const struct incident_record *record = map64_get(&why->records.latest, subject->fp);
-    if (record && (!record->ended_at || record->ended_at >= subject->starts_at))
-        subject->deciding = incident_deciding(record, /*receiver=*/STR_EMPTY);
-    if (subject->deciding) {
-        subject->record = record;
-        subject->starts_at = record->began_at;
+    bool may_select = true;
+    subject->next_began_at = INT64_MAX;
+    for (const struct incident_record *record = map64_get(&why->records.latest, subject->fp);
+         record; record = record->older) {
+        const struct incident_delivery *deciding =
+            incident_deciding(record, /*receiver=*/STR_EMPTY);
+        if (!deciding)
+            continue;
+
+        if (may_select && !subject->firing && incident_shown_start(record, deciding) > why->time) {
+            subject->next_began_at = max_i64(record->began_at, record->reported_at);
+        } else if (may_select) {
+            /* If the alert has fired since this record ended, that incident has none. */
+            may_select = false;
+            if (!record->ended_at || record->ended_at >= subject->starts_at) {
+                subject->record = record;
+                subject->deciding = deciding;
+                continue;
+            }
+        }
+        subject->others_total++;
+        if (subject->others_count < OTHERS_MAX)
+            subject->others[subject->others_count++] =
+                (struct other_incident){ .record = record, .deciding = deciding };
     }
 
+    if (subject->record)
+        subject->starts_at = incident_shown_start(subject->record, subject->deciding);
+    if (subject->record && subject->record->ended_at && !subject->firing)
+        subject->resolved_at = subject->record->ended_at;
+}
+
+/* Lists the integrations of the subject's record, and of its routes if it fires. */
+static void find_integrations(struct why *why, struct subject *subject)
+{
     subject->integrations_end = &subject->integrations;
-    for (const struct route_path *path = subject->paths;
-         path < subject->paths + subject->paths_count; path++) {
-        const struct route *route = path->lookup.route;
-        const struct notify_receiver *receiver =
-            &why->listing.view->receivers->v[route->receiver_index];
-        for (size_t i = 0; i < receiver->n; i++) {
-            const struct destination_name to = { path->lookup.logged[i].integration,
-                                                 route_derivation_of_key(route->key) };
+    for (size_t k = 0; subject->firing && k < subject->paths_count; k++) {
+        const struct api_alert_route *lookup = &subject->paths[k].lookup;
+        for (size_t i = 0; i < lookup->logged_count; i++) {
+            const struct destination_name to = { lookup->logged[i].integration,
+                                                 route_derivation_of_key(lookup->route->key) };
             struct integration_state *integration = add_integration(why, subject, to);
-            integration->path = path;
-            integration->logged = path->lookup.logged[i];
-            integration->omits_resolved = !receiver->v[i].send_resolved;
-            integration->resolves_muted = receiver->v[i].resolves_muted;
+            integration->path = &subject->paths[k];
+            integration->logged = lookup->logged[i];
         }
     }
 
-    for (size_t i = 0; subject->record && i < record->deliveries_count; i++)
-        if (record->deliveries[i].reason >= REASON_FAILED &&
+    /* The former route of a firing alert matters only if it has made an attempt. */
+    const enum outcome_reason weakest = subject->firing ? REASON_FAILED : REASON_DISCARDED;
+    const struct incident_record *record = subject->record;
+    for (size_t i = 0; record && i < record->deliveries_count; i++)
+        if (record->deliveries[i].reason >= weakest &&
             !find_integration(subject, *record->deliveries[i].to))
             add_integration(why, subject, *record->deliveries[i].to);
 }
 
-/* Keeps an attempt of the last incident that lists a subject. */
-static bool read_attempt(void *arg, const struct history_event *event)
+/* Marks the integrations to which mute_action will send the resolution of the last incident. */
+static void find_pending_resolutions(const struct why *why, struct subject *subject)
 {
-    struct why *why = arg;
-    const bool was_sent = event->kind == HISTORY_SENT;
-    for (size_t i = 0; (was_sent || event->kind == HISTORY_FAILED) && i < why->subjects_count;
-         i++) {
-        const struct subject *subject = &why->subjects[i];
-        const enum history_part part = history_part_of(event, subject->fp);
-        if (event->at < subject->starts_at || part == HISTORY_PART_NONE)
-            continue;
-        struct integration_state *integration = find_integration(
-            subject,
-            (struct destination_name){ event->receiver, route_derivation_of_key(event->group) });
-        if (!integration)
-            continue;
-
-        if (part == HISTORY_PART_FIRING && was_sent) {
-            integration->previous = integration->notified;
-            keep_event(why, &integration->notified, event);
-            integration->resolution = (struct history_event){ 0 };
-        } else if (part == HISTORY_PART_RESOLVED && integration->resolution.kind != HISTORY_SENT) {
-            keep_event(why, &integration->resolution, event);
+    for (size_t k = 0; subject->next_began_at == INT64_MAX && k < subject->paths_count; k++) {
+        const struct api_alert_route *lookup = &subject->paths[k].lookup;
+        const struct notify_receiver *receiver =
+            &why->listing.view->receivers->v[lookup->route->receiver_index];
+        for (size_t i = 0; i < receiver->n; i++) {
+            const struct api_nflog_entry *logged = &lookup->logged[i];
+            if (!receiver->v[i].resolves_muted || !(logged->has_alert || logged->is_unresolved))
+                continue;
+            const struct destination_name to = { logged->integration,
+                                                 route_derivation_of_key(lookup->route->key) };
+            struct integration_state *integration = find_integration(subject, to);
+            if (integration)
+                integration->awaits_resolution = true;
         }
     }
-    return true;
+}
+
+/* Keeps an attempt if it lists the subject. */
+static void read_attempt(struct why *why, struct subject *subject,
+                         const struct history_event *event)
+{
+    const enum history_part part = history_part_of(event, subject->fp);
+    const bool is_notification = part == HISTORY_PART_FIRING && event->kind == HISTORY_SENT;
+    if (!is_notification && part != HISTORY_PART_RESOLVED)
+        return;
+
+    const struct destination_name to = { event->receiver, route_derivation_of_key(event->group) };
+    struct integration_state *integration = find_integration(subject, to);
+    if (!integration && !subject->firing)
+        integration = add_integration(why, subject, *destination_copy(why->listing.arena, to));
+    if (!integration)
+        return;
+
+    if (is_notification) {
+        integration->previous = integration->notified;
+        keep_event(why, &integration->notified, event);
+        integration->resolution = (struct history_event){ 0 };
+    } else if (integration->resolution.kind != HISTORY_SENT) {
+        keep_event(why, &integration->resolution, event);
+    }
+}
+
+/* Keeps the cause of a HISTORY_MUTED event that belongs to another incident of the subject. */
+static void read_other_muting(struct why *why, struct subject *subject,
+                              const struct history_event *event)
+{
+    for (size_t i = 0; i < subject->others_count; i++) {
+        struct other_incident *other = &subject->others[i];
+        if (other->record->began_at <= event->at) {
+            other->muted_by = keep_text(why->listing.arena, other->muted_by, event->text);
+            return;
+        }
+    }
+}
+
+/* Adds the details of an event to the subjects. Events arrive oldest first. */
+static bool read_details(void *arg, const struct history_event *event)
+{
+    struct why *why = arg;
+    for (size_t i = 0; i < why->subjects_count; i++) {
+        struct subject *subject = &why->subjects[i];
+        const bool is_own = labels_eq(event->labels, subject->labels);
+        api_omissions_add(&subject->omissions, event);
+
+        if (event->at < subject->starts_at || event->at >= subject->next_began_at) {
+            if (is_own && event->kind == HISTORY_MUTED)
+                read_other_muting(why, subject, event);
+        } else if (event->kind == HISTORY_SENT || event->kind == HISTORY_FAILED) {
+            read_attempt(why, subject, event);
+        } else if (is_own && event->kind == HISTORY_MUTED) {
+            keep_event(why, &subject->muted_event, event);
+        } else if (is_own && event->kind == HISTORY_RESOLVED && !subject->firing &&
+                   event->at >= subject->resolved_at) {
+            set_end(why, subject, event);
+        }
+    }
+    return !api_cancelled(why->listing.call);
 }
 
 /* ---- Summary ---- */
@@ -550,7 +660,8 @@ static enum step_result describe_delivery(const struct subject *subject,
     }
     buf_c(text, is_unknown ? "is not known to have been notified: " : "was not notified: ");
     incident_write_reason(text, subject->record, delivery);
-    return is_unknown || delivery->reason < REASON_FAILED ? INFORMATIONAL : STOPS;
+    const bool may_follow = subject->firing && delivery->reason < REASON_FAILED;
+    return is_unknown || may_follow ? INFORMATIONAL : STOPS;
 }
 
 /* The event of a delivered notification has a text only if one of its templates failed to
@@ -559,13 +670,6 @@ static void append_template_error(struct buf *text, const struct history_event *
 {
     if (sent->text.n)
         buf_printf(text, ", %.*s", STR_ARG(sent->text));
-}
-
-/* Returns true if the integration has yet to get the resolution, and muting does not prevent it. */
-static bool awaits_resolution(const struct integration_state *integration)
-{
-    return integration->resolves_muted &&
-           (integration->logged.has_alert || integration->logged.is_unresolved);
 }
 
 /* Describes whether the resolution was sent, and returns the result of that step. */
@@ -584,11 +688,9 @@ static enum step_result describe_resolution(const struct integration_state *inte
         return STOPS;
     }
 
-    if (awaits_resolution(integration))
+    if (integration->awaits_resolution)
         buf_c(text, "the resolution is pending, and waits while the notified alerts that still "
                     "fire in its group are all muted (mute_action)");
-    else if (integration->omits_resolved)
-        buf_c(text, "the resolution is not sent (send_resolved: false)");
     else
         buf_c(text, "no notification of the resolution is recorded");
     return INFORMATIONAL;
@@ -601,16 +703,36 @@ static bool reports_resolution(const struct subject *subject,
            (notified_at(integration) || integration->resolution.at);
 }
 
+/* Appends the name of a destination as its record has it, followed by a space. */
+static void write_destination(struct buf *text, const struct destination_name *to)
+{
+    const bool has_integration = !str_ends(to->integration, STR("/none[0]"));
+    buf_str(text, has_integration ? to->integration : destination_receiver(to->integration));
+    const enum route_kind kind = route_kind_of_key(to->derivation);
+    if (kind != ROUTE_CONFIGURED)
+        buf_c(text, kind == ROUTE_FALLBACK ? " (fallback)" : " (escalation)");
+    buf_byte(text, ' ');
+}
+
+/* Like write_destination(), but omits the kind of a current route, which is described apart. */
+static void write_integration_name(struct buf *text, const struct integration_state *integration)
+{
+    if (integration->path)
+        buf_printf(text, "%.*s ", STR_ARG(integration->to.integration));
+    else
+        write_destination(text, &integration->to);
+}
+
 static void describe_result(const struct subject *subject,
                             const struct integration_state *integration, struct buf *text)
 {
     const struct route *route = integration->path ? integration->path->lookup.route : NULL;
-    buf_printf(text, "%.*s ", STR_ARG(integration->to.integration));
-    if (!route)
+    write_integration_name(text, integration);
+    if (!route && subject->firing)
         buf_c(text, "(through a route that no longer matches) ");
-    else if (route->kind == ROUTE_ESCALATION)
+    else if (route && route->kind == ROUTE_ESCALATION)
         buf_printf(text, "(escalation step %u) ", route->step);
-    else if (route->kind == ROUTE_FALLBACK)
+    else if (route && route->kind == ROUTE_FALLBACK)
         buf_printf(text, "(as the fallback for %.*s) ", STR_ARG(route->primary->receiver));
 
     describe_delivery(subject, integration, text);
@@ -671,7 +793,18 @@ static bool is_known_to_have_fired(const struct subject *subject)
          integration = integration->next)
         if (integration->notified.at || integration->resolution.at)
             return true;
-    return subject->firing || subject->resolved_at || subject->record;
+    return subject->firing || subject->resolved_at || subject->starts_at;
+}
+
+static bool is_past_incident(const struct subject *subject)
+{
+    return !subject->firing && is_known_to_have_fired(subject);
+}
+
+/* Returns true if the response shows the current routes, silences and inhibitions. */
+static bool shows_routing(const struct why *why, const struct subject *subject)
+{
+    return subject->firing || (!is_past_incident(subject) && why->time == INT64_MAX);
 }
 
 /* Returns true if a derived route has sent the alert, or has tried to. */
@@ -757,7 +890,7 @@ static void describe_muted_resolutions(const struct subject *subject, struct buf
 {
     for (const struct integration_state *integration = subject->integrations; integration;
          integration = integration->next)
-        if (awaits_resolution(integration) &&
+        if (integration->awaits_resolution &&
             (subject->muted_by.n || integration->path->muted_by_interval.n))
             buf_printf(text,
                        "%.*s gets the resolution even while the alert is muted (mute_action). ",
@@ -786,6 +919,8 @@ static void write_summary(struct why *why, const struct subject *subject, struct
 
     if (subject->resolved_at)
         describe_resolved_alert(subject, text);
+    else if (!is_known_to_have_fired(subject) && why->time != INT64_MAX)
+        buf_c(text, "The history has no such incident that had begun by that time. ");
     else if (!is_known_to_have_fired(subject))
         buf_c(text, "No such alert is firing. The steps show how one would be routed. ");
     else if (!subject->firing)
@@ -801,6 +936,9 @@ static void write_summary(struct why *why, const struct subject *subject, struct
                    STR_ARG(subject->acknowledged));
     if (subject->rule_state.n)
         buf_printf(text, "The alerting rule %.*s. ", STR_ARG(subject->rule_state));
+    if (!shows_routing(why, subject))
+        return;
+
     if (subject->muted_by.n)
         buf_printf(text, "A new alert with these labels would be muted by %.*s. ",
                    STR_ARG(subject->muted_by));
@@ -847,12 +985,13 @@ static void append_event(struct buf *text, const char *prefix, const struct hist
 /* Returns true if two replicas sent the same notification within one group interval. */
 static bool has_duplicate(const struct integration_state *integration)
 {
-    return integration->previous.at && integration->path &&
+    const int64_t interval_ms =
+        integration->path ? integration->path->lookup.route->group_interval_ms : DUPLICATE_MS;
+    return integration->previous.at &&
            str_eq(integration->previous.group, integration->notified.group) &&
            !str_eq(integration->previous.node, integration->notified.node) &&
            integration->previous.count == integration->notified.count &&
-           integration->notified.at - integration->previous.at <
-               integration->path->lookup.route->group_interval_ms;
+           integration->notified.at - integration->previous.at < interval_ms;
 }
 
 /* Writes the steps for one integration: sent, and if applicable duplicate and resolved. */
@@ -860,7 +999,7 @@ static void write_integration(const struct subject *subject,
                               const struct integration_state *integration, struct json_writer *out,
                               struct buf *text)
 {
-    buf_printf(text, "%.*s ", STR_ARG(integration->to.integration));
+    write_integration_name(text, integration);
     const enum step_result result = describe_delivery(subject, integration, text);
     if (integration->notified.at) {
         buf_c(text, "; last sent");
@@ -882,7 +1021,7 @@ static void write_integration(const struct subject *subject,
     }
 }
 
-/* Writes the steps for the integrations of a path. With NULL, they are those of former routes. */
+/* Writes the steps for the integrations of a path. With NULL, they are those of the record. */
 static void write_integrations(const struct subject *subject, const struct route_path *path,
                                struct json_writer *out, struct buf *text)
 {
@@ -890,7 +1029,7 @@ static void write_integrations(const struct subject *subject, const struct route
          integration = integration->next) {
         if (integration->path != path)
             continue;
-        if (!path) {
+        if (!path && subject->firing) {
             buf_c(text, "of a route that no longer matches");
             write_step(out, "group", INFORMATIONAL, text);
         }
@@ -930,8 +1069,7 @@ static void write_route(struct why *why, const struct subject *subject,
                     path->lookup.next_flush);
     write_step(out, "group", PASSES, text);
 
-    if (is_known_to_have_fired(subject))
-        write_integrations(subject, path, out, text);
+    write_integrations(subject, path, out, text);
 }
 
 /* Writes the step for an escalation step or a fallback, and those of its integrations if it was
@@ -1004,6 +1142,62 @@ static void write_firing(struct why *why, const struct subject *subject, struct 
     }
 }
 
+/* Writes the steps for what mutes the alert now, and for its current routes. */
+static void write_routing(struct why *why, const struct subject *subject, struct json_writer *out,
+                          struct buf *text)
+{
+    buf_str(text, subject->muted_by.n ? subject->muted_by : STR("no silence and no inhibition"));
+    if (subject->muted_event.at && !subject->muted_by.n) {
+        append_time(text, " now; the alert was muted at ", subject->muted_event.at);
+        buf_printf(text, " %.*s", STR_ARG(subject->muted_event.text));
+    }
+    write_step(out, "muted by", subject->muted_by.n ? STOPS : PASSES, text);
+    if (subject->acknowledged.n) {
+        buf_str(text, subject->acknowledged);
+        write_step(out, "ack", INFORMATIONAL, text);
+    }
+
+    for (size_t i = 0; i < subject->paths_count; i++)
+        if (subject->paths[i].lookup.route->kind == ROUTE_CONFIGURED)
+            write_route(why, subject, &subject->paths[i], out, text);
+        else
+            write_derived_route(why, subject, &subject->paths[i], out, text);
+}
+
+/* Writes a step for each of the alert's other incidents. */
+static void write_others(const struct subject *subject, struct json_writer *out, struct buf *text)
+{
+    for (size_t i = 0; i < subject->others_count; i++) {
+        const struct other_incident *other = &subject->others[i];
+        const wall_ms began_at = incident_shown_start(other->record, other->deciding);
+        append_time(text, "incident from ", began_at);
+        if (other->record->ended_at)
+            append_time(text, " until ", other->record->ended_at);
+        buf_c(text, ": ");
+        write_destination(text, other->deciding->to);
+
+        if (other->deciding->notified_at) {
+            append_time(text, "was notified at ", other->deciding->notified_at);
+        } else {
+            const bool is_unknown =
+                incident_outcome(other->record, other->deciding) == OUTCOME_UNKNOWN;
+            buf_c(text, is_unknown ? "is not known to have been notified: " : "was not notified: ");
+            incident_write_reason(text, other->record, other->deciding);
+            if (other->muted_by.n)
+                buf_printf(text, "; muted %.*s", STR_ARG(other->muted_by));
+        }
+        step_begin(out, began_at < subject->starts_at ? "earlier" : "later", INFORMATIONAL, text);
+        api_write_time(out, STR("beganAt"), wire_time_from_ms(began_at));
+        jw_object_end(out);
+    }
+
+    if (subject->others_total > subject->others_count) {
+        buf_printf(text, "%zu of the alert's %zu other incidents are shown; the history lists all",
+                   subject->others_count, subject->others_total);
+        write_step(out, "more", INFORMATIONAL, text);
+    }
+}
+
 /* Writes the explanation for one alert: its summary, its labels and its steps. */
 static void write_subject(struct why *why, const struct subject *subject, struct json_writer *out)
 {
@@ -1022,7 +1216,7 @@ static void write_subject(struct why *why, const struct subject *subject, struct
     /* A firing alert has an outcome only once it is notified. */
     if (subject->record && (!subject->firing || subject->deciding->notified_at)) {
         jw_key_object(out, STR("incident"));
-        api_write_incident(out, subject->record, subject->deciding);
+        api_write_incident(out, subject->record, subject->deciding, /*attempts=*/NULL);
         jw_object_end(out);
     } else if (!is_known_to_have_fired(subject) && !subject->rule_state.n) {
         jw_kv_bool(out, STR("notFound"), true);
@@ -1044,31 +1238,27 @@ static void write_subject(struct why *why, const struct subject *subject, struct
         write_step(out, "rule", INFORMATIONAL, &text);
     }
 
-    buf_str(&text, subject->muted_by.n ? subject->muted_by : STR("no silence and no inhibition"));
-    if (subject->muted_event.at && !subject->muted_by.n) {
-        append_time(&text, " now; the alert was muted at ", subject->muted_event.at);
+    if (shows_routing(why, subject)) {
+        write_routing(why, subject, out, &text);
+    } else if (subject->muted_event.at) {
+        append_time(&text, "at ", subject->muted_event.at);
         buf_printf(&text, " %.*s", STR_ARG(subject->muted_event.text));
+        write_step(out, "muted", was_notified_before(subject, INT64_MAX) ? INFORMATIONAL : STOPS,
+                   &text);
     }
-    write_step(out, "muted by", subject->muted_by.n ? STOPS : PASSES, &text);
-    if (subject->acknowledged.n) {
-        buf_str(&text, subject->acknowledged);
-        write_step(out, "ack", INFORMATIONAL, &text);
-    }
-
-    for (size_t i = 0; i < subject->paths_count; i++)
-        if (subject->paths[i].lookup.route->kind == ROUTE_CONFIGURED)
-            write_route(why, subject, &subject->paths[i], out, &text);
-        else
-            write_derived_route(why, subject, &subject->paths[i], out, &text);
     write_integrations(subject, /*path=*/NULL, out, &text);
+    write_others(subject, out, &text);
 
     if (why->matching.count > ALERTS_MAX && subject == &why->subjects[ALERTS_MAX - 1]) {
-        buf_printf(&text, "%zu alerts match, and %d of them are shown; add more matchers",
+        buf_printf(&text,
+                   "%zu alerts match, and %d of them are shown; add more matchers, or list all in "
+                   "the history",
                    why->matching.count, ALERTS_MAX);
         write_step(out, "more", INFORMATIONAL, &text);
     }
 
     jw_array_end(out);
+    api_omissions_write(&subject->omissions, why->listing.arena, out);
     jw_object_end(out);
     buf_deinit(&text);
 }
@@ -1085,6 +1275,17 @@ static void why_end(void *arg)
     listing_end(&why->listing);
 }
 
+/* Returns the period for the warnings of a subject. The start of the history is worth a warning
+ * only if no record was found, or if the size limit has cut the retention short. */
+static struct history_omissions omissions_of(const struct why *why, const struct subject *subject,
+                                             struct history_extent extent)
+{
+    struct history_omissions omissions = { .to = why->time, .extent = extent };
+    if (subject->record && !extent.is_full)
+        omissions.from = extent.oldest;
+    return omissions;
+}
+
 static void on_deliveries(struct api_op *op)
 {
     struct api_call *call = op->user;
@@ -1095,11 +1296,15 @@ static void on_deliveries(struct api_op *op)
 
     api_read_incidents(op, &why->by_fingerprint, &why->records);
     for (size_t i = 0; i < why->subjects_count; i++) {
+        find_record(why, &why->subjects[i]);
         find_integrations(why, &why->subjects[i]);
+        find_pending_resolutions(why, &why->subjects[i]);
+        why->subjects[i].omissions =
+            omissions_of(why, &why->subjects[i], history_view_extent(op->history));
         why->subjects[i].muted_by =
             describe_muting(why, &why->subjects[i], i == 0 ? op->inhibited_by : 0);
     }
-    history_view_visit(op->history, read_attempt, why);
+    history_view_visit(op->history, read_details, why);
     history_view_free(op->history);
     why->is_shadow = call->api->write_shadow_report != NULL;
 
@@ -1186,11 +1391,13 @@ static void fetch_state(struct api_call *call)
 void api_get_why(struct api_call *call)
 {
     struct why *why = ARENA_NEW(call->req->arena, struct why);
+    why->time = INT64_MAX;
     call->op.state = why;
     incident_set_init(&why->records, call->req->arena);
     if (!http_param_has(&call->params, STR("filter")))
         api_respond_bad(call, STR("filter: matchers for the labels of an alert are required"));
     else if (listing_param_id(call, STR("fingerprint"), &why->wanted_fp) &&
+             api_event_param_time(call, STR("time"), &why->time) &&
              listing_begin(call, &why->listing))
         fetch_state(call);
 }

@@ -296,6 +296,13 @@ static void publish_failing_receivers(struct alert_thread *thread)
     mutex_unlock(&thread->failing_lock);
 }
 
+static void report_dropped_alerts(struct alert_thread *thread)
+{
+    const struct alert_stats *stats = alert_store_stats(alert_engine_alerts(thread->engine));
+    history_log_dropped(thread->history,
+                        counter_get(&stats->limited) + counter_get(&stats->over_budget));
+}
+
 /* Runs at the end of each loop iteration that processed an event. */
 static void end_iteration(void *arg)
 {
@@ -308,6 +315,7 @@ static void end_iteration(void *arg)
 
     finish_reload(thread);
     publish_failing_receivers(thread);
+    report_dropped_alerts(thread);
     alert_thread_respond_groups(thread, /*stopping=*/false);
     if (thread->events.lines.n)
         event_recorder_submit(thread->recorder, &thread->events.lines);

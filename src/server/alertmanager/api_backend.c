@@ -3,6 +3,7 @@
 #include "server/alertmanager/alert_thread_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 
 static void respond(struct api_op *op, bool ok)
 {
@@ -293,18 +294,53 @@ static void fill_notification_state(struct alert_thread *thread, struct engine_t
     arena_deinit(&arena);
 }
 
-static void get_deliveries(struct alert_thread *thread, struct engine_time now, struct api_op *op)
+/* A request for deliveries, and the number of its records that have been copied. */
+struct deliveries_request {
+    struct api_op *op;
+    size_t copied_count;
+};
+
+/* Serves a struct deliveries_request. It requeues itself after each slice of the records. */
+static void get_deliveries(struct alert_thread *thread, void *arg)
 {
+    enum { SLICE_RECORDS = 2000 };
+    struct deliveries_request *request = arg;
+    struct api_op *op = request->op;
     struct dispatch *dispatch = alert_engine_dispatch(thread->engine);
+    if (alert_engine_is_stopping(thread->engine)) {
+        alert_thread_respond_unavailable(op);
+        return;
+    }
+
+    const struct engine_time now = alert_thread_now(thread);
+    const size_t end = min_size(request->copied_count + SLICE_RECORDS, op->incident_alerts_count);
+    for (size_t i = request->copied_count; i < end; i++)
+        op->incidents[i] =
+            dispatch_read_incident(dispatch, now.wall, op->incident_alerts[i], op->arena);
+    request->copied_count = end;
+    if (end < op->incident_alerts_count) {
+        if (op->read_cancelled && op->read_cancelled(op))
+            respond(op, err_set(&op->err, ERR_UNAVAILABLE, "the request was cancelled"));
+        else if (!alert_thread_continue_read(thread, get_deliveries, request))
+            alert_thread_respond_unavailable(op);
+        return;
+    }
+
+    /* The view is taken last, so that it has the records that were settled between two slices. */
     op->history = history_log_view(thread->history, wire_time_to_ms(now.wall));
-    op->incidents = arena_alloc_array(op->arena, op->incident_alerts_count, sizeof *op->incidents);
-    for (size_t i = 0; i < op->incident_alerts_count; i++)
-        op->incidents[i] = dispatch_read_incident(dispatch, op->incident_alerts[i], op->arena);
     for (size_t i = 0; i < op->alert_routes_count; i++)
         fill_notification_state(thread, now, op->alert_routes[i], op->arena);
     if (op->new_alert.n)
         (void)dispatch_would_inhibit(dispatch, now.wall, op->new_alert, &op->inhibited_by);
     respond(op, /*ok=*/true);
+}
+
+static void start_deliveries(struct alert_thread *thread, struct api_op *op)
+{
+    struct deliveries_request *request = ARENA_NEW(op->arena, struct deliveries_request);
+    request->op = op;
+    op->incidents = arena_alloc_array(op->arena, op->incident_alerts_count, sizeof *op->incidents);
+    get_deliveries(thread, request);
 }
 
 void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op)
@@ -366,7 +402,7 @@ void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op)
         respond(op, /*ok=*/true);
         return;
     case API_DELIVERIES:
-        get_deliveries(thread, now, op);
+        start_deliveries(thread, op);
         return;
     case API_HEARTBEATS:
         op->heartbeats =

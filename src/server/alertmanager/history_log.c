@@ -6,14 +6,15 @@
 #include "alert/history/files.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/minmax.h"
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
 #include "io/os/mailbox.h"
 #include "silence/ack.h"
 
-#define INBOX_MAX       64
-#define ANNOTATIONS_MAX 512 /* The most bytes of annotations that a change event shows. */
+#define INBOX_MAX 64
+
+/* Dropped reports are added up for this long, so that a flood does not fill the history. */
+#define DROPPED_INTERVAL_MS (60 * 1000)
 
 /* The pause between two pages of missed events, which leaves the thread and the network to
  * alerting. */
@@ -41,6 +42,12 @@ struct history_log {
     struct history_catch_up *catch_up;
     struct loop_timer request_timer;
     bool shares_alerts;
+
+    /* The reports that limits have dropped, and how many of them the history has. While the two
+     * differ, the timer is armed, and dropped_since is the time of the first unrecorded one. */
+    uint64_t dropped_total, dropped_recorded;
+    wall_ms dropped_since;
+    struct loop_timer dropped_timer;
 
     struct buf receiver, list; /* Scratch buffers for the event that is being built. */
     struct str_list members;   /* The names of the current members, allocated in `names`. */
@@ -219,76 +226,57 @@ void history_log_notice(struct history_log *log, wall_ms now, const struct notif
     add_and_share(log, &event);
 }
 
-static uint64_t annotations_hash(const struct alert *alert)
-{
-    uint64_t hash = 0;
-    struct label annotation;
-    for (struct alert_walk w = alert_walk_annotations(alert); alert_walk_next(&w, &annotation);)
-        hash = str_hash(annotation.value, str_hash(annotation.name, hash));
-    return hash;
-}
-
-/* Records that the annotations of a firing alert have changed. */
-static void add_change(struct history_log *log, wall_ms now, const struct alert *alert)
-{
-    struct buf text = { 0 };
-    buf_c(&text, "to ");
-    labels_write(&text, alert_annotations(alert, &log->arena));
-    size_t length = min_size(text.n, ANNOTATIONS_MAX);
-    while (length < text.n &&
-           (text.p[length] & 0xc0) == 0x80) /* Do not truncate inside a UTF-8 sequence. */
-        length--;
-    history_add(log->history, &(struct history_event){ .kind = HISTORY_CHANGED,
-                                                       .at = now,
-                                                       .labels = alert_labels(alert, &log->arena),
-                                                       .text = str_of(text.p, length) });
-    buf_deinit(&text);
-}
-
-/* Returns the text of an event for an alert that has ended or is stale because its data is
- * missing, in log->arena. */
-static struct str describe_no_data(struct history_log *log, const char *prefix,
-                                   const struct alert *alert, wall_ms since)
-{
-    struct buf text = { 0 };
-    buf_c(&text, prefix);
-    alert_describe_no_data(&text, alert_labels(alert, &log->arena), since);
-    return arena_str_take(&log->arena, &text);
-}
-
 void history_log_alert(struct history_log *log, wall_ms now, const struct alert *alert, bool fires,
                        wall_ms ended, wall_ms no_data_since)
 {
-    if (log->retention_ms == 0)
+    /* A muted alert counts as firing, and an unknown one as resolved. */
+    const bool was_firing = history_last_of(log->history, alert->fp) != HISTORY_RESOLVED;
+    if (log->retention_ms == 0 || fires == was_firing)
         return;
 
     arena_reset(&log->arena);
-
-    /* A muted alert counts as firing, and an unknown one as resolved. */
-    bool was_firing = history_last_of(log->history, alert->fp) != HISTORY_RESOLVED;
-    double age_s = (double)(now - (fires ? wire_time_to_ms(alert->starts_at) : ended)) / 1000;
-    struct str cause = STR_EMPTY;
-    if (no_data_since)
-        cause = describe_no_data(log, fires ? "to stale, with " : "with ", alert, no_data_since);
-
-    if (fires != was_firing)
-        history_add_alert(
-            log->history, alert->fp,
-            &(struct history_event){ .kind = fires ? HISTORY_FIRING : HISTORY_RESOLVED,
-                                     .at = now,
-                                     .labels = alert_labels(alert, &log->arena),
-                                     .text = fires ? STR_EMPTY : cause,
-                                     .seconds = age_s });
-    if (fires && cause.n)
-        history_add(log->history,
-                    &(struct history_event){ .kind = HISTORY_CHANGED,
-                                             .at = now,
-                                             .labels = alert_labels(alert, &log->arena),
-                                             .text = cause });
-
-    if (fires && history_note_annotations(log->history, alert->fp, annotations_hash(alert)))
-        add_change(log, now, alert);
+    const wall_ms happened_at = fires ? wire_time_to_ms(alert->starts_at) : ended;
+    struct history_event event = { .kind = fires ? HISTORY_FIRING : HISTORY_RESOLVED,
+                                   .at = now,
+                                   .labels = alert_labels(alert, &log->arena),
+                                   .seconds = (double)(now - happened_at) / 1000 };
+    if (!fires && no_data_since) {
+        struct buf cause = { 0 };
+        buf_c(&cause, "with ");
+        alert_describe_no_data(&cause, event.labels, no_data_since);
+        event.text = arena_str_take(&log->arena, &cause);
+    }
+    history_add_alert(log->history, alert->fp, &event);
     history_log_save_soon(log);
+}
+
+/* Adds one event for the dropped reports that the history lacks, if there are any. */
+static void record_dropped(void *arg)
+{
+    struct history_log *log = arg;
+    if (log->dropped_total == log->dropped_recorded)
+        return;
+
+    const wall_ms now = clock_wall_ms();
+    history_add(log->history,
+                &(struct history_event){ .kind = HISTORY_DROPPED,
+                                         .at = now,
+                                         .count = log->dropped_total - log->dropped_recorded,
+                                         .seconds = (double)(now - log->dropped_since) / 1000 });
+    log->dropped_recorded = log->dropped_total;
+    loop_timer_stop(log->owner, &log->dropped_timer);
+    schedule_flush(log);
+}
+
+void history_log_dropped(struct history_log *log, uint64_t total)
+{
+    if (log->retention_ms == 0 || total == log->dropped_total)
+        return;
+    if (log->dropped_total == log->dropped_recorded) {
+        log->dropped_since = clock_wall_ms();
+        loop_timer_in(log->owner, &log->dropped_timer, DROPPED_INTERVAL_MS);
+    }
+    log->dropped_total = total;
 }
 
 /* Records the creation or removal of an acknowledgement. The event has the kind of a silence, and
@@ -421,6 +409,7 @@ void history_log_members(struct history_log *log, wall_ms now, const struct send
 
 struct history_view *history_log_view(struct history_log *log, wall_ms now)
 {
+    record_dropped(log);
     history_drop_before(log->history, now - log->retention_ms);
     return history_view(log->history);
 }
@@ -450,6 +439,7 @@ struct history_log *history_log_start(struct loop *owner, struct fs *fs,
     log->volume_bytes = options->volume_bytes;
     log->expire_timer = (struct loop_timer){ .fire = expire_files, .arg = log };
     log->timer = (struct loop_timer){ .fire = flush_events, .arg = log };
+    log->dropped_timer = (struct loop_timer){ .fire = record_dropped, .arg = log };
     log->request_timer = (struct loop_timer){ .fire = request_page, .arg = log };
     arena_init(&log->arena, ARENA_NO_LIMIT);
 
@@ -471,6 +461,7 @@ void history_log_stop(struct history_log *log)
 {
     if (!log)
         return;
+    record_dropped(log);
     loop_timer_stop(log->owner, &log->timer);
     loop_timer_stop(log->owner, &log->request_timer);
     flush_events(log);

@@ -63,6 +63,10 @@ void history_log_silence(struct history_log *log, wall_ms now, const struct sile
 void history_log_members(struct history_log *log, wall_ms now, const struct sender_members *members,
                          const struct str *display_names);
 
+/* Records that limits have dropped `total` reports of alerts since the start. An increase enters
+ * the history within a minute, and before the next view is taken. */
+void history_log_dropped(struct history_log *log, uint64_t total);
+
 /* Drops events past the retention and returns a view, which the caller frees with
  * history_view_free(). */
 struct history_view *history_log_view(struct history_log *log, wall_ms now);

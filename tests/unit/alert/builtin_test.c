@@ -96,7 +96,10 @@ static void assert_only_alert(const char *name, const char *text)
     const struct alert_spec *alert = &fixture.sent[0];
     assert_int_equal(fixture.sent_count, 1);
     assert_str(labels_get(alert->labels, STR("alertname")), name);
-    assert_str(labels_get(alert->annotations, STR("replica")), "east");
+    const bool is_cluster_wide =
+        labels_has(alert->labels, STR("receiver")) &&
+        str_eq(labels_get(alert->labels, STR("severity")), STR("critical"));
+    assert_str(labels_get(alert->annotations, STR("replica")), is_cluster_wide ? "" : "east");
     assert_true(str_find(labels_get(alert->annotations, STR("description")), str_c(text)) !=
                 STR_NPOS);
 }
@@ -365,14 +368,59 @@ static void failing_receiver_has_an_alert_until_its_warning_ends(void **state)
                                             .n = 1 };
 
     run_for_s(9);
-    assert_only_alert("TocsinNotificationsFailing", "pager have failed");
+    assert_only_alert("TocsinNotificationsFailing",
+                      "No replica could deliver to the receiver pager");
     assert_str(labels_get(fixture.sent[0].labels, STR("receiver")), "pager");
-    assert_str(labels_get(fixture.sent[0].labels, STR("severity")), "warning");
-    assert_str(fixture.sent[0].generator_url, "http://east/#/history?kind=missed&receiver=pager");
+    assert_str(labels_get(fixture.sent[0].labels, STR("severity")), "critical");
+    assert_false(labels_has(fixture.sent[0].annotations, STR("replica")));
+    assert_str(fixture.sent[0].generator_url, "http://east/#/history?failed=true&receiver=pager");
     assert_int_equal(fixture.resolutions, 0);
 
     run_for_s(1);
     assert_int_equal(fixture.resolutions, 1);
+}
+
+/* No replica delivers until 10 s, and a peer does from then on. */
+static void critical_alert_resolves_when_only_this_replica_fails(void **state)
+{
+    (void)state;
+    fixture.inputs.failing.n = 1;
+    fixture.inputs.failing.v[0] =
+        (struct builtin_failing_receiver){ .name = STR("pager"),
+                                           .until.ms = 10000,
+                                           .failing_integrations = 1,
+                                           .local_error = { "slack[0]: timeout" } };
+
+    run_for_s(10);
+    assert_int_equal(fixture.resolutions, 1);
+
+    run_for_s(80);
+    assert_only_alert("TocsinNotificationsFailing", "A peer has delivered");
+    assert_str(labels_get(fixture.sent[0].labels, STR("severity")), "warning");
+    const struct str summary = labels_get(fixture.sent[0].annotations, STR("summary"));
+    assert_contains(summary, "Notifications to pager are failing on ");
+    assert_contains(summary, "(slack[0]: timeout)");
+}
+
+/* The word "payroll" stands for what another team must not learn. */
+static void delivery_error_names_the_cause_and_quotes_nothing(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *error, *summary;
+    } cases[] = {
+        { "channel \"#payroll\": unexpected status code 404: payroll timeout",
+          "x[0]: status code 404" },
+        { "dial tcp: lookup payroll.example: no such host", "x[0]: DNS lookup failed" },
+        { "send RCPT command: 550 payroll@example.com", "x[0]: rejected by the mail server" },
+        { "unexpected status code payroll", "x[0]: see the log for the error" },
+        { "unexpected status code ", "x[0]: see the log for the error" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const struct builtin_delivery_error summary =
+            builtin_delivery_error_of(STR("x[0]"), str_c(cases[i].error));
+        assert_string_equal(summary.text, cases[i].summary);
+    }
 }
 
 /* At most BUILTIN_RECEIVERS_MAX failing receivers have an alert. A further one gets its alert only
@@ -446,6 +494,8 @@ int main(void)
         TEST(sender_failure_is_described_by_its_latest_cause),
         TEST(repaired_configuration_resolves_its_alert_at_once),
         TEST(failing_receiver_has_an_alert_until_its_warning_ends),
+        TEST(critical_alert_resolves_when_only_this_replica_fails),
+        TEST(delivery_error_names_the_cause_and_quotes_nothing),
         TEST(receiver_beyond_the_limit_waits_for_an_alert_to_end),
         TEST(other_alertnames_are_not_builtin),
         TEST(exemption_from_limits_covers_8_kib_of_text),

@@ -4,29 +4,17 @@
 struct expected_event {
     const char *at; /* Rounded down to a second. */
     enum history_kind kind;
-
-    /* For an alert. */
     const char *alert, *text;
     int began_s_ago; /* The age of the firing, resolution or muting that the flush has found. */
-
-    /* For HISTORY_DUE. The defaults are "{}:{}" and "primary". */
-    const char *group_key, *receiver;
-    size_t alerts_count;
 };
 
 static void expect_event(const struct history_event *event, struct expected_event expected)
 {
     assert_int_equal(event->kind, expected.kind);
     assert_int_equal(event->at / 1000, wall_at(expected.at).s);
-    if (event->kind == HISTORY_DUE) {
-        ASSERT_STR(event->group, expected.group_key ? expected.group_key : "{}:{}");
-        ASSERT_STR(event->receiver, expected.receiver ? expected.receiver : "primary");
-        assert_int_equal(event->count, expected.alerts_count);
-    } else {
-        ASSERT_STR(labels_get(event->labels, STR("name")), expected.alert);
-        ASSERT_STR(event->text, expected.text ? expected.text : "");
-        assert_int_equal((int)(event->seconds + 0.5), expected.began_s_ago);
-    }
+    ASSERT_STR(labels_get(event->labels, STR("name")), expected.alert);
+    ASSERT_STR(event->text, expected.text ? expected.text : "");
+    assert_int_equal((int)(event->seconds + 0.5), expected.began_s_ago);
 }
 
 /* Checks all events from a time on, except for outcomes. The history lists the newest first. */
@@ -50,8 +38,8 @@ static void expect_history_from(const char *time, const struct expected_event *e
 #define EXPECT_HISTORY_FROM(time, ...)                                                             \
     expect_history_from(time, ARRAY_AND_LENGTH(struct expected_event, __VA_ARGS__))
 
-/* HISTORY_DUE records a flush that has new alerts. Those at 40s and 100s have none. */
-static void history_records_due_group_only_if_it_gained_alerts(void **state)
+/* Only the flushes at 10s and 70s have new alerts. */
+static void flush_records_each_new_firing_alert_once(void **state)
 {
     (void)state;
     enable_history();
@@ -67,30 +55,7 @@ static void history_records_due_group_only_if_it_gained_alerts(void **state)
 
     EXPECT_HISTORY_FROM("0s",
                         { .at = "10s", .kind = HISTORY_FIRING, .alert = "a", .began_s_ago = 13 },
-                        { .at = "10s", .kind = HISTORY_DUE, .alerts_count = 1 },
-                        { .at = "70s", .kind = HISTORY_FIRING, .alert = "b", .began_s_ago = 20 },
-                        { .at = "70s", .kind = HISTORY_DUE, .alerts_count = 3 });
-}
-
-/* The escalation step is due one minute after the first flush at 10s. Its event counts only the
- * unacknowledged alert, and later flushes add no event. */
-static void history_records_due_step_once_with_unacknowledged_alerts(void **state)
-{
-    (void)state;
-    enable_history();
-    CONFIGURE(.group_wait = "10s", .group_interval = "30s",
-              .escalation = "[{after: 1m, receiver: secondary}]");
-    FIRE("name=a");
-    FIRE("name=acknowledged");
-    acknowledge_for("name=acknowledged", "1h");
-
-    run_until("5m");
-
-    EXPECT_HISTORY_FROM("11s", { .at = "1m10s",
-                                 .kind = HISTORY_DUE,
-                                 .group_key = "{}/escalation{to=\"secondary\"}:{}",
-                                 .receiver = "secondary",
-                                 .alerts_count = 1 });
+                        { .at = "70s", .kind = HISTORY_FIRING, .alert = "b", .began_s_ago = 20 });
 }
 
 /* A client whose clock is ahead resolves an alert with an end slightly in the future. Up to 1s
@@ -165,7 +130,7 @@ static void history_records_once_why_an_alert_is_muted(void **state)
                           .text = "by an inhibition rule, because of Alert on name=c" });
 }
 
-/* The child route, whose group key is "{}/{}:{}", is always muted. It inherits the fixture's
+/* The child route is always muted. It inherits the fixture's
  * receiver "primary". */
 static void history_names_the_time_interval_that_mutes_an_alert(void **state)
 {
@@ -178,14 +143,13 @@ static void history_names_the_time_interval_that_mutes_an_alert(void **state)
     FIRE("name=a");
     run_until("1m");
 
-    EXPECT_HISTORY_FROM(
-        "0s", { .at = "10s", .kind = HISTORY_FIRING, .alert = "a", .began_s_ago = 10 },
-        { .at = "10s", .kind = HISTORY_DUE, .group_key = "{}/{}:{}", .alerts_count = 1 },
-        { .at = "10s",
-          .kind = HISTORY_MUTED,
-          .alert = "a",
-          .began_s_ago = 10,
-          .text = "for primary by the time interval always" });
+    EXPECT_HISTORY_FROM("0s",
+                        { .at = "10s", .kind = HISTORY_FIRING, .alert = "a", .began_s_ago = 10 },
+                        { .at = "10s",
+                          .kind = HISTORY_MUTED,
+                          .alert = "a",
+                          .began_s_ago = 10,
+                          .text = "for primary by the time interval always" });
 }
 
 static void history_records_at_most_1000_muted_alerts_per_flush(void **state)
@@ -224,15 +188,13 @@ static void history_events_have_full_alert_age_and_lowest_silence_id(void **stat
 
     EXPECT_HISTORY_FROM("0s",
                         { .at = "0s", .kind = HISTORY_FIRING, .alert = "a", .began_s_ago = 3600 },
-                        { .at = "0s", .kind = HISTORY_DUE, .alerts_count = 1 },
                         { .at = "0s",
                           .kind = HISTORY_MUTED,
                           .alert = "a",
                           .text = FORMAT("by silence %.*s of me", STR_ARG(lowest_id)) });
 }
 
-/* The route is always muted, but its only alert arrives resolved. The history has the flush
- * (HISTORY_DUE) and no HISTORY_MUTED event. */
+/* The route is always muted, but its only alert arrives resolved. */
 static void resolved_alert_is_not_recorded_as_muted(void **state)
 {
     (void)state;
@@ -244,12 +206,11 @@ static void resolved_alert_is_not_recorded_as_muted(void **state)
     RESOLVE("name=a");
     run_until("1m");
 
-    EXPECT_HISTORY_FROM(
-        "0s", { .at = "10s", .kind = HISTORY_DUE, .group_key = "{}/{}:{}", .alerts_count = 1 });
+    expect_history_from("0s", /*expected=*/NULL, /*count=*/0);
 }
 
-/* It is unknown whether the alert was renewed while the process was down, so the history has the
- * flush but claims no state for the alert. */
+/* It is unknown whether the alert was renewed while the process was down, so the history claims
+ * no state for the alert. */
 static void alert_that_expires_at_a_restart_is_not_recorded_as_firing(void **state)
 {
     (void)state;
@@ -261,14 +222,13 @@ static void alert_that_expires_at_a_restart_is_not_recorded_as_firing(void **sta
     restore_alerts_saved_at("0s");
     run_pending_work();
 
-    EXPECT_HISTORY_FROM("0s", { .at = "10s", .kind = HISTORY_DUE, .alerts_count = 1 });
+    expect_history_from("0s", /*expected=*/NULL, /*count=*/0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(history_records_due_group_only_if_it_gained_alerts),
-        TEST(history_records_due_step_once_with_unacknowledged_alerts),
+        TEST(flush_records_each_new_firing_alert_once),
         TEST(history_treats_end_over_1_s_after_update_as_alert_expiry),
         TEST(firing_alert_last_recorded_as_resolved_is_recorded_again),
         TEST(history_records_once_why_an_alert_is_muted),

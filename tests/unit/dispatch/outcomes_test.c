@@ -392,6 +392,26 @@ static void any_failure_extends_a_warning(void **state)
     assert_int_equal(failing_receivers().n, 1);
 }
 
+/* The alert claims that nothing is delivered, which is no longer true after the page for B. */
+static void failure_after_a_success_does_not_extend_a_warning(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
+    start_outage(SEND_FAIL);
+    FIRE("alertname=A", .ends_at = "1m"); /* This warns from 5m30s to 10m30s. */
+    run_until("7m");
+    primary_receiver.outcome = SEND_DONE;
+    FIRE("alertname=B");
+    run_until("9m");
+
+    primary_receiver.outcome = SEND_FAIL;
+    FIRE("alertname=C");
+    run_until("11m");
+
+    assert_int_equal(failing_receivers().n, 0);
+}
+
 /* Two failures of group A, five minutes apart, would raise TocsinNotificationsFailing. The delivery
  * of B at 1m30s shows that the receiver has worked in between. */
 static void success_between_two_failures_prevents_the_warning(void **state)
@@ -788,6 +808,24 @@ static void reload_keeps_the_open_incidents_of_a_remaining_route(void **state)
     EXPECT_OUTCOMES(.notified = 1);
 }
 
+/* The alert is resolved during the reload, and continues its incident before the first flush. */
+static void alert_that_fires_again_after_a_reload_has_the_new_route(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.receiver = "primary", .group_wait = "30s");
+    FIRE("alertname=A", .ends_at = "1s");
+    run_until("2s");
+    CONFIGURE(.receiver = "secondary", .group_wait = "30s");
+    run_until("3s");
+
+    FIRE("alertname=A", .ends_at = "5s");
+    run_until("1m");
+
+    assert_int_equal(latest_record()->deliveries_count, 1);
+    ASSERT_STR(latest_outcome()->to->integration, "secondary/webhook[0]");
+}
+
 /* A reload replaces the receiver during group_wait. The alert's record must list only the new
  * receiver, and no missed delivery to the old one. */
 static void route_that_is_removed_before_its_flush_has_no_outcome(void **state)
@@ -798,6 +836,7 @@ static void route_that_is_removed_before_its_flush_has_no_outcome(void **state)
     FIRE("alertname=A");
 
     CONFIGURE(.receiver = "secondary", .group_wait = "30s");
+    run_until("1s");
     RESOLVE("alertname=A");
     run_until("1m");
 
@@ -943,9 +982,9 @@ static void group_knows_its_latest_retry(void **state)
 
 /* ---- Events ---- */
 
-/* The first two cases are valid, and each other has one defect. The payload is a fingerprint of zeros
- * followed by one byte for each field of docs/developers/formats/history.md. `began` counts back
- * from the time of the event, which is stored as 1. */
+/* The first two cases are valid, and each other has one defect. The payload is a fingerprint of
+ * zeros followed by one byte for each field of docs/developers/formats/history.md. `began` counts
+ * back from the time of the event, which is stored as 1. */
 static void malformed_outcome_event_is_rejected(void **state)
 {
     (void)state;
@@ -1004,6 +1043,7 @@ int main(void)
         TEST(failed_incident_warns_for_five_minutes),
         TEST(five_minutes_of_failures_warn),
         TEST(any_failure_extends_a_warning),
+        TEST(failure_after_a_success_does_not_extend_a_warning),
         TEST(success_between_two_failures_prevents_the_warning),
         TEST(brief_failures_of_two_groups_raise_no_warning),
         TEST(builtin_alerts_raise_no_warning),
@@ -1024,6 +1064,7 @@ int main(void)
         TEST(outcome_of_an_earlier_incident_is_not_restored_for_a_new_one),
         TEST(restored_incident_that_ended_without_an_outcome_is_unknown),
         TEST(reload_keeps_the_open_incidents_of_a_remaining_route),
+        TEST(alert_that_fires_again_after_a_reload_has_the_new_route),
         TEST(route_that_is_removed_before_its_flush_has_no_outcome),
         TEST(page_is_on_record_after_the_history_has_dropped_it),
         TEST(silenced_incident_from_before_the_records_is_unknown),

@@ -1,142 +1,253 @@
-/* The subcommand `alert history`, which lists the events that a tocsin server has recorded. The
- * server returns the newest events first. The table reverses them, so that it reads like a log. */
+/* The subcommand `alert history`, which lists the incidents that a tocsin server has recorded. The
+ * server returns the latest ones first. The table reverses them, so that it reads like a log. */
 #include "cmd/tocsinctl/alert/alerts_int.h"
 
-#include "alert/naming.h"
 #include "base/minmax.h"
 #include "base/url/url.h"
 #include "io/os/clock_io.h"
-#include "model/duration.h"
 
-#define PAGE_EVENTS_MAX 5000 /* The largest limit that the API accepts. */
+#define PAGE_INCIDENTS_MAX 5000 /* The largest limit that the API accepts. */
+#define DAY_S              (24 * 60 * 60)
 
 struct history_flags {
     struct str_list matchers;
-    struct str receiver;
+    struct str receiver, start, end, outcome;
     int64_t since_ns, limit;
     bool failed, missed;
 };
 
 static const struct flag alert_history_flags[] = {
     CTL_FLAG(GO_DURATION, struct history_flags, since_ns, "since", 0, "24h",
-             "List the events of this period, which ends now."),
+             "Length of the period, unless --start is given."),
+    CTL_FLAG(STR, struct history_flags, start, "start", 0, NULL,
+             "Start of the period, in RFC 3339 or as \"2030-01-31 18:00\" in UTC.",
+             .placeholder = "TIME"),
+    CTL_FLAG(STR, struct history_flags, end, "end", 0, NULL,
+             "End of the period. The default is now.", .placeholder = "TIME"),
     CTL_FLAG(I64, struct history_flags, limit, "limit", 0, "100",
-             "List at most this many events, counted from the newest."),
+             "List at most this many incidents, counted from the latest."),
     CTL_FLAG(STR, struct history_flags, receiver, "receiver", 'r', NULL,
-             "List only the events of the receiver with this name.", .placeholder = "NAME"),
-    CTL_FLAG(BOOL, struct history_flags, failed, "failed", 0, "false",
-             "List only notifications that failed."),
+             "List only the incidents of the receiver with this name, with their outcome there.",
+             .placeholder = "NAME"),
+    CTL_FLAG(STR, struct history_flags, outcome, "outcome", 0, NULL,
+             "List only these outcomes, separated by commas: notified, muted, missed, unknown or "
+             "waiting.",
+             .placeholder = "OUTCOMES"),
     CTL_FLAG(BOOL, struct history_flags, missed, "missed", 0, "false",
-             "List the incidents that reached nobody, or not --receiver, with the reason."),
+             "Like --outcome=missed,unknown,waiting, but the table only counts the incidents that "
+             "ended before their first flush."),
+    CTL_FLAG(BOOL, struct history_flags, failed, "failed", 0, "false",
+             "List only incidents whose last attempt at an integration failed."),
 };
 static const struct command_arg alert_history_args[] = {
     MATCHER_ARG(struct history_flags, matchers),
 };
 
-/* Returns the path without the parameters that select a page. */
-static struct str request_path(struct ctl *ctl, const struct history_flags *flags)
+static bool prints_json(const struct ctl *ctl)
 {
+    return str_eq(ctl->flags.output, STR("json"));
+}
+
+/* ---- Requests ---- */
+
+bool alerts_parse_time(struct ctl *ctl, const char *flag, struct str text, wall_ms *time)
+{
+    static const char *const layouts[] = { "2006-01-02T15:04:05Z07:00", "2006-01-02 15:04:05 UTC",
+                                           "2006-01-02 15:04:05", "2006-01-02 15:04",
+                                           "2006-01-02" };
+    for (size_t i = 0; i < ARRAY_LEN(layouts); i++) {
+        struct go_time parsed;
+        if (go_time_parse(str_c(layouts[i]), text, &parsed, &(struct err){ 0 })) {
+            *time = wire_time_to_ms(parsed.t);
+            return true;
+        }
+    }
+    err_set(&ctl->err, ERR_INVALID, "%s: \"%.*s\" is not a time", flag, STR_ARG(text));
+    return err_add_hint(
+        &ctl->err,
+        "Write a time as in 2030-01-31T18:00:00+01:00, or as \"2030-01-31 17:00\" in UTC.");
+}
+
+/* Sets *out to the path without the parameters that select a page. */
+static bool make_path(struct ctl *ctl, const struct history_flags *flags, struct str *out)
+{
+    wall_ms end = clock_wall_ms();
+    if (flags->end.n && !alerts_parse_time(ctl, "--end", flags->end, &end))
+        return false;
+    wall_ms start = end - flags->since_ns / CTL_NS_PER_MS;
+    if (flags->start.n && !alerts_parse_time(ctl, "--start", flags->start, &start))
+        return false;
+    if (start > end)
+        return err_set(&ctl->err, ERR_INVALID, "--start must be before the end of the period");
+
     struct buf path = { 0 };
-    buf_c(&path, "/tocsin/events?from=");
-    rfc3339_write_ms(&path, wire_time_from_ms(clock_wall_ms() - flags->since_ns / CTL_NS_PER_MS));
+    buf_c(&path, "/tocsin/history?from=");
+    rfc3339_write_ms(&path, wire_time_from_ms(start));
+    if (flags->end.n) {
+        buf_c(&path, "&to=");
+        rfc3339_write_ms(&path, wire_time_from_ms(end));
+    }
 
     alerts_filter_query(ctl, flags->matchers, &path);
     if (flags->receiver.n)
         http_form_add(&path, "receiver", flags->receiver);
+    if (flags->outcome.n)
+        http_form_add(&path, "outcome", flags->outcome);
     if (flags->missed)
-        buf_c(&path, "&kind=missed");
+        buf_c(&path, "&outcome=missed,unknown,waiting");
+    if (flags->missed && !prints_json(ctl))
+        buf_c(&path, "&fold=true");
     if (flags->failed)
         buf_c(&path, "&failed=true");
-    return arena_str_take(ctl->arena, &path);
-}
-
-/* Appends the table. The text is not padded, because an error message can make it very long. */
-static bool print_events(struct ctl *ctl, const json_t *events)
-{
-    struct ctl_table table;
-    ctl_table_init(&table, ctl->arena, /*columns=*/3);
-    ctl_table_cell(&table, STR("Time"));
-    ctl_table_cell(&table, STR("Replica"));
-    ctl_table_cell(&table, STR("Event"));
-
-    for (size_t i = json_array_size(events); i-- > 0;) {
-        const json_t *event = json_array_get(events, i);
-        struct go_time time;
-        if (!ctl_json_time(event, "at", &time, &ctl->err))
-            return false;
-        const struct str host = js_str(event, "host");
-        const struct str replica = host.n ? host : js_str(event, "node");
-
-        ctl_table_date(ctl, &table, &time);
-        ctl_table_cell(&table, replica.n ? ctl_one_line(ctl->arena, replica) : STR("-"));
-        ctl_table_cell(&table, js_str(event, "text"));
-    }
-    ctl_table_print(ctl, &table);
+    *out = arena_str_take(ctl->arena, &path);
     return true;
 }
 
-/* Appends one row for each incident. */
-static bool print_missed(struct ctl *ctl, const json_t *incidents)
+/* Appends the latest --limit incidents to the array, with as many requests as necessary. Returns
+ * the last response, which the caller releases, or NULL on failure. */
+static json_t *fetch_incidents(struct ctl *ctl, const struct history_flags *flags,
+                               json_t *incidents)
 {
-    static const char *const titles[] = { "Began", "Lasted", "Outcome", "Alert", "Reason" };
+    struct str base_path = STR_EMPTY, cursor = STR_EMPTY;
+    if (!make_path(ctl, flags, &base_path))
+        return NULL;
+
+    for (int64_t wanted = flags->limit;; wanted -= PAGE_INCIDENTS_MAX) {
+        struct buf path = { 0 };
+        struct str body;
+        buf_printf(&path, "%.*s&limit=%lld", STR_ARG(base_path),
+                   (long long)min_i64(wanted, PAGE_INCIDENTS_MAX));
+        if (cursor.n)
+            http_form_add(&path, "cursor", cursor);
+        if (!ctl_api_ok(ctl, "GET", arena_str_take(ctl->arena, &path), /*body=*/STR_EMPTY,
+                        "/tocsin/history", "getHistory", &body))
+            return NULL;
+
+        json_t *page = ctl_json_parse(body, &ctl->err);
+        if (!page)
+            return NULL;
+        json_array_extend(incidents, json_object_get(page, "incidents"));
+        cursor = js_copy(ctl->arena, page, "next");
+        if (cursor.n == 0 || wanted <= PAGE_INCIDENTS_MAX)
+            return page;
+        json_decref(page);
+    }
+}
+
+/* ---- The table ---- */
+
+/* Appends a time of an incident. The default format is never relative, because people compare these
+ * times with logs. It omits the date on the day of `start`, unless that is NULL. */
+static void write_time(struct ctl *ctl, struct buf *out, struct str text,
+                       const struct go_time *start)
+{
+    struct go_time time;
+    if (!ctl_parse_time(text, &time, &(struct err){ 0 }))
+        buf_c(out, "unknown");
+    else if (!str_eq(ctl->flags.date_format, STR(CTL_DATE_FORMAT)))
+        ctl_write_date(ctl, out, &time);
+    else if (start && start->t.s / DAY_S == time.t.s / DAY_S)
+        go_time_format(out, STR("15:04:05"), &time);
+    else
+        go_time_format(out, STR("2006-01-02 15:04:05"), &time);
+}
+
+static void write_delivery(struct ctl *ctl, struct buf *out, const json_t *delivery,
+                           const struct go_time *start)
+{
+    const struct str name = js_str(delivery, "receiver"), none = STR("/none[0]");
+    const bool is_notified = js_str(delivery, "notifiedAt").n > 0;
+    buf_str(out, js_str(delivery, "outcome"));
+    buf_c(out, is_notified ? " " : " for ");
+    buf_str(out, str_ends(name, none) ? str_sub(name, 0, name.n - none.n) : name);
+    if (js_str(delivery, "kind").n)
+        buf_printf(out, " (%.*s)", STR_ARG(js_str(delivery, "kind")));
+    if (!is_notified) {
+        buf_printf(out, ": %.*s", STR_ARG(js_str(delivery, "reason")));
+        return;
+    }
+
+    buf_c(out, " at ");
+    write_time(ctl, out, js_str(delivery, "notifiedAt"), start);
+    if (js_str(delivery, "lastSentAt").n) {
+        buf_c(out, ", last at ");
+        write_time(ctl, out, js_str(delivery, "lastSentAt"), start);
+    }
+    if (js_str(delivery, "failedAt").n) {
+        buf_c(out, ", failed at ");
+        write_time(ctl, out, js_str(delivery, "failedAt"), start);
+        buf_printf(out, " (%.*s)", STR_ARG(js_str(delivery, "error")));
+    }
+}
+
+static bool add_row(struct ctl *ctl, struct ctl_table *table, const json_t *incident)
+{
+    struct go_time start;
+    struct buf text = { 0 };
+    if (!ctl_json_time(incident, "beganAt", &start, &ctl->err))
+        return false;
+
+    ctl_table_cell(table, ctl_one_line(ctl->arena, js_str(incident, "name")));
+    write_time(ctl, &text, js_str(incident, "beganAt"), /*start=*/NULL);
+    ctl_table_take(table, &text);
+    if (js_bool(incident, "firing"))
+        buf_c(&text, "firing");
+    else
+        write_time(ctl, &text, js_str(incident, "endedAt"), &start);
+    ctl_table_take(table, &text);
+
+    const json_t *deliveries = js_at(incident, "deliveries");
+    for (size_t i = 0; i < json_array_size(deliveries); i++) {
+        if (i > 0)
+            buf_c(&text, "; ");
+        write_delivery(ctl, &text, json_array_get(deliveries, i), &start);
+    }
+    ctl_table_cell(table, ctl_one_line(ctl->arena, arena_str_take(ctl->arena, &text)));
+    return true;
+}
+
+static bool print_table(struct ctl *ctl, const json_t *incidents)
+{
+    static const char *const titles[] = { "Alert", "Start (UTC)", "End", "Outcome" };
     struct ctl_table table;
     ctl_table_init(&table, ctl->arena, ARRAY_LEN(titles));
     for (size_t i = 0; i < ARRAY_LEN(titles); i++)
         ctl_table_cell(&table, str_c(titles[i]));
-
-    for (size_t i = json_array_size(incidents); i-- > 0;) {
-        const json_t *incident = json_array_get(incidents, i);
-        struct go_time began, ended;
-        if (!ctl_json_time(incident, "beganAt", &began, &ctl->err) ||
-            !ctl_json_time(incident, "endedAt", &ended, &ctl->err))
+    for (size_t i = json_array_size(incidents); i-- > 0;)
+        if (!add_row(ctl, &table, json_array_get(incidents, i)))
             return false;
-        struct buf lasted = { 0 };
-        duration_write(&lasted, (ended.t.s - began.t.s) * 1000);
-        const struct labels labels = ctl_json_labels(ctl->arena, incident, "labels");
-
-        ctl_table_date(ctl, &table, &began);
-        ctl_table_take(&table, &lasted);
-        ctl_table_cell(&table, js_str(incident, "outcome"));
-        ctl_table_cell(&table, labels.n
-                                   ? ctl_one_line(ctl->arena, naming_alert_text(ctl->arena, labels))
-                                   : js_str(incident, "fingerprint"));
-        const struct str reason =
-            arena_printf(ctl->arena, "%.*s: %.*s", STR_ARG(js_str(incident, "receiver")),
-                         STR_ARG(js_str(incident, "reason")));
-        ctl_table_cell(&table, ctl_one_line(ctl->arena, reason));
-    }
     ctl_table_print(ctl, &table);
     return true;
 }
 
-/* Appends the newest --limit events to the array, with as many requests as necessary. */
-static bool fetch_events(struct ctl *ctl, const struct history_flags *flags, json_t *events)
+/* Prints a sentence below the table, or to stderr if the output is JSON. */
+static void print_note(struct ctl *ctl, struct str text)
 {
-    const struct str base_path = request_path(ctl, flags);
-    struct str cursor = STR_EMPTY;
-    for (int64_t wanted = flags->limit; wanted > 0; wanted -= PAGE_EVENTS_MAX) {
-        struct buf path = { 0 };
-        struct str body;
-        buf_printf(&path, "%.*s&limit=%lld", STR_ARG(base_path),
-                   (long long)min_i64(wanted, PAGE_EVENTS_MAX));
-        if (cursor.n)
-            http_form_add(&path, "cursor", cursor);
-        if (!ctl_api_ok(ctl, "GET", arena_str_take(ctl->arena, &path), /*body=*/STR_EMPTY,
-                        "/tocsin/events", "getEvents", &body))
-            return false;
+    if (prints_json(ctl))
+        ctl_warn(ctl, ctl_one_line(ctl->arena, text));
+    else
+        alerts_print_sentence(ctl, text);
+}
 
-        json_t *page = ctl_json_parse(body, &ctl->err);
-        if (!page)
-            return false;
-        json_array_extend(events, json_object_get(page, "events"));
-        cursor = js_copy(ctl->arena, page, "next");
-        json_decref(page);
-        if (cursor.n == 0)
-            return true;
-    }
+/* States what the list lacks. `page` is the last response. */
+static void print_notes(struct ctl *ctl, const json_t *page, size_t listed_count)
+{
+    const long long folded = js_i64(page, "folded"), total = js_i64(page, "total");
+    if (folded > 0)
+        print_note(
+            ctl, arena_printf(
+                     ctl->arena,
+                     "%lld incident%s ended before the first flush (see --outcome=missed,unknown).",
+                     folded, folded == 1 ? "" : "s"));
+    if (js_str(page, "next").n)
+        print_note(ctl, arena_printf(
+                            ctl->arena,
+                            "Showing the latest %zu of %lld incidents; raise --limit to list more.",
+                            listed_count, total));
 
-    ctl_warn(ctl, STR("older events are not listed; raise --limit to list them"));
-    return true;
+    const json_t *warnings = js_at(page, "warnings");
+    for (size_t i = 0; i < json_array_size(warnings); i++)
+        print_note(ctl, js_text(json_array_get(warnings, i)));
 }
 
 static int run_alert_history(struct ctl *ctl)
@@ -144,18 +255,23 @@ static int run_alert_history(struct ctl *ctl)
     const struct history_flags *flags = ctl->command_flags;
     if (flags->since_ns <= 0 || flags->limit <= 0)
         return ctl_failf(ctl, "--since and --limit must be greater than 0");
+    if (flags->missed && flags->outcome.n)
+        return ctl_failf(ctl, "--missed and --outcome cannot be combined");
 
-    json_t *events = json_array();
-    bool ok = fetch_events(ctl, flags, events) &&
-              (json_array_size(events) > 0 ||
-               ctl_check_receiver(ctl, flags->receiver, CTL_RECEIVER_NAME));
-    if (ok && str_eq(ctl->flags.output, STR("json"))) {
-        buf_str(&ctl->out, js_format(ctl->arena, events));
+    json_t *incidents = json_array();
+    json_t *page = fetch_incidents(ctl, flags, incidents);
+    bool ok = page && (json_array_size(incidents) > 0 || js_i64(page, "folded") > 0 ||
+                       ctl_check_receiver(ctl, flags->receiver, CTL_RECEIVER_NAME));
+    if (ok && prints_json(ctl)) {
+        buf_str(&ctl->out, js_format(ctl->arena, incidents));
         buf_byte(&ctl->out, '\n');
     } else if (ok) {
-        ok = flags->missed ? print_missed(ctl, events) : print_events(ctl, events);
+        ok = print_table(ctl, incidents);
     }
-    json_decref(events);
+    if (ok)
+        print_notes(ctl, page, json_array_size(incidents));
+    json_decref(page);
+    json_decref(incidents);
     return ok ? 0 : ctl_fail(ctl);
 }
 
@@ -166,10 +282,10 @@ const struct command alert_history_command = {
     .values_bytes = sizeof(struct history_flags),
     FLAGS(alert_history_flags),
     ARGS(alert_history_args),
-    .help =
-        "List past alerts and their notifications.\n\n"
-        "The events are listed oldest first and include the notifications of all replicas. Without "
-        "matchers, changes of silences and of the cluster are listed too.\n\n" MATCHER_SYNTAX,
+    .help = "List incidents and who was notified of them.\n\n"
+            "Each incident that was open during the period has one row, oldest first. The row "
+            "shows when any replica notified each receiver, or why none did.\n\n" MATCHER_SYNTAX,
     .examples = "% alert history DiskFull --since=7d\n"
-                "% alert history --failed --receiver=on-call",
+                "% alert history --start=2030-01-30T22:00:00Z --end=2030-01-31T06:00:00Z\n"
+                "% alert history --missed --receiver=on-call",
 };

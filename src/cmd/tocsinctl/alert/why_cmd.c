@@ -2,6 +2,7 @@
  * notified. alerts_explain() reduces the same explanation to a state for the alert table. */
 #include "cmd/tocsinctl/alert/alerts_int.h"
 
+#include "alert/naming.h"
 #include "base/utf8.h"
 
 /* The alert table needs one request per alert. These limits restrict the requests to the first
@@ -11,8 +12,15 @@
 
 struct why_flags {
     struct str_list matchers;
+    struct str time;
 };
 
+static const struct flag alert_why_flags[] = {
+    CTL_FLAG(STR, struct why_flags, time, "time", 0, NULL,
+             "Explain the last incident that had begun by this time, in RFC 3339 or as "
+             "\"2030-01-31 18:00:05\" in UTC.",
+             .placeholder = "TIME"),
+};
 static const struct command_arg alert_why_args[] = { MATCHER_ARG(struct why_flags, matchers) };
 
 /* Requests the explanations of the alerts that the query selects. Frees the query. */
@@ -70,8 +78,7 @@ static void append_time(struct ctl *ctl, struct buf *sentence, const struct go_t
     buf_str(sentence, text);
 }
 
-/* Prints a line from the server, with its timestamps converted to --date.format. */
-static void print_with_dates(struct ctl *ctl, struct str text)
+void alerts_print_sentence(struct ctl *ctl, struct str text)
 {
     const size_t length = sizeof "2006-01-02T15:04:05.000Z" - 1;
     struct buf line = { 0 };
@@ -101,22 +108,40 @@ static const char *step_mark(const json_t *step)
     return json_is_true(ok) ? "+" : "x";
 }
 
-static void print_explanation(struct ctl *ctl, const json_t *explanation)
+static struct str name_of(struct ctl *ctl, const json_t *explanation)
 {
+    return naming_alert_text(ctl->arena, ctl_json_labels(ctl->arena, explanation, "labels"));
+}
+
+/* Prints one element of `all`. Its labels are shown on request, or if its name is ambiguous. */
+static void print_explanation(struct ctl *ctl, const json_t *all, const json_t *explanation)
+{
+    const struct str name = name_of(ctl, explanation);
+    size_t same_names = 0;
+    for (size_t i = 0; i < json_array_size(all); i++)
+        same_names += str_eq(name, name_of(ctl, json_array_get(all, i)));
+
     if (ctl->out.n)
         buf_byte(&ctl->out, '\n');
-    print_with_dates(ctl, js_str(explanation, "summary"));
-    buf_c(&ctl->out, "  ");
-    print_line(ctl,
-               alerts_labels_text(ctl->arena, ctl_json_labels(ctl->arena, explanation, "labels")));
+    print_line(ctl, name);
+    alerts_print_sentence(ctl, js_str(explanation, "summary"));
+    if (same_names > 1 || str_eq(ctl->flags.output, STR("extended"))) {
+        buf_c(&ctl->out, "  ");
+        print_line(ctl, alerts_labels_text(ctl->arena,
+                                           ctl_json_labels(ctl->arena, explanation, "labels")));
+    }
 
     const json_t *steps = js_at(explanation, "steps");
     for (size_t i = 0; i < json_array_size(steps); i++) {
         const json_t *step = json_array_get(steps, i);
-        print_with_dates(ctl, arena_printf(ctl->arena, "  %s %-9.*s %.*s", step_mark(step),
-                                           STR_ARG(js_str(step, "step")),
-                                           STR_ARG(js_str(step, "text"))));
+        alerts_print_sentence(ctl, arena_printf(ctl->arena, "  %s %-9.*s %.*s", step_mark(step),
+                                                STR_ARG(js_str(step, "step")),
+                                                STR_ARG(js_str(step, "text"))));
     }
+
+    const json_t *warnings = js_at(explanation, "warnings");
+    for (size_t i = 0; i < json_array_size(warnings); i++)
+        alerts_print_sentence(ctl, js_text(json_array_get(warnings, i)));
 }
 
 static int run_alert_why(struct ctl *ctl)
@@ -124,10 +149,19 @@ static int run_alert_why(struct ctl *ctl)
     const struct why_flags *flags = ctl->command_flags;
     struct buf query = { 0 };
     struct str body;
+    wall_ms time = 0;
+    if (flags->time.n && !alerts_parse_time(ctl, "--time", flags->time, &time))
+        return ctl_fail(ctl);
+
     alerts_filter_query(ctl, flags->matchers, &query);
     if (query.n == 0) {
         ctl_no_matchers(ctl);
         return ctl_fail(ctl);
+    }
+    if (flags->time.n) {
+        /* The history prints a start without its fraction, so the whole second counts. */
+        buf_c(&query, "&time=");
+        rfc3339_write_ms(&query, wire_time_from_ms(time % 1000 ? time : time + 999));
     }
     if (!request_explanations(ctl, &query, &body))
         return ctl_fail(ctl);
@@ -139,7 +173,7 @@ static int run_alert_why(struct ctl *ctl)
     } else {
         ctl->wraps_output = true;
         for (size_t i = 0; i < json_array_size(explanations); i++)
-            print_explanation(ctl, json_array_get(explanations, i));
+            print_explanation(ctl, explanations, json_array_get(explanations, i));
     }
 
     const json_t *first = json_array_get(explanations, 0);
@@ -158,12 +192,15 @@ const struct command alert_why_command = {
     .run = run_alert_why,
     .is_extension = true,
     .values_bytes = sizeof(struct why_flags),
+    FLAGS(alert_why_flags),
     ARGS(alert_why_args),
     .help = "Explain why an alert was or was not notified.\n\n"
-            "The output shows the alert's route and group, what mutes it, and the last result of "
-            "each integration. If no alert has the labels, it shows how such an alert would be "
-            "routed.\n\n" MATCHER_SYNTAX,
-    .examples = "% alert why DiskFull instance=db1",
+            "For a firing alert, the output shows its route and group, what mutes it, and the last "
+            "result of each integration. An incident that has ended is explained from its record. "
+            "The alert's other incidents follow. If no alert has had the labels, the output shows "
+            "how one would be routed.\n\n" MATCHER_SYNTAX,
+    .examples = "% alert why DiskFull instance=db1\n"
+                "% alert why DiskFull --time=2030-01-31T03:15:00Z",
 };
 
 /* Reduces the steps of an explanation to the state that the alert table shows. The steps of a

@@ -286,54 +286,18 @@ static void blocks_fill_completely_and_are_dropped_whole(void **state)
     assert_string_equal(event_times(), "9");
 }
 
-/* Annotation changes make up 88% of the events, and would overflow the 2 MiB. Most are dropped, so
- * that all of the notifications (every 10th event) and due events (every 50th) remain. */
-static void change_and_due_events_do_not_displace_others(void **state)
+/* Earlier versions wrote changed annotations as kind 9, and flushes as kind 10 with a receiver. */
+static void restore_skips_the_obsolete_events_of_an_old_file(void **state)
 {
     (void)state;
-    use_size_limit(2 << 20);
+    history_write(&encoded, EVENT(.kind = HISTORY_FIRING, .at = 1));
+    history_write(&encoded, EVENT(.kind = 9, .at = 2, .text = STR("to {}")));
+    history_write(&encoded, EVENT(.kind = 10, .at = 3, .receiver = STR("pager"), .count = 1));
+    history_write(&encoded, EVENT(.kind = HISTORY_DROPPED, .at = 4, .count = 1));
 
-    for (wall_ms at = 0; at < 100000; at++) {
-        if (at % 10 == 0)
-            add_event_at(HISTORY_SENT, at);
-        else if (at % 50 == 9)
-            add_event_at(HISTORY_DUE, at);
-        else
-            add_event_at(HISTORY_CHANGED, at);
-    }
+    assert_int_equal(history_restore(history, buf_view(&encoded)), encoded.n);
 
-    assert_int_equal(count_events(HISTORY_SENT), 100000 / 10);
-    assert_int_equal(count_events(HISTORY_DUE), 100000 / 50);
-    assert_in_range(count_events(HISTORY_CHANGED), 1000, 3000);
-}
-
-/* CHANGED and DUE events are rate-limited by a credit in bytes. It starts at its maximum of one
- * block, and changes may use only half of it. Other events earn a third of their size, so once the
- * credit is spent, 60000 bytes pay for 20000. */
-static void credit_limits_change_and_due_events(void **state)
-{
-    (void)state;
-    static const struct {
-        enum history_kind kind;
-        int bytes;
-        bool is_dropped;
-    } events[] = {
-        { .kind = HISTORY_SENT, .bytes = 60000 },
-        { .kind = HISTORY_CHANGED, .bytes = BLOCK_BYTES / 4 },
-        { .kind = HISTORY_CHANGED, .bytes = BLOCK_BYTES / 4 + 1, .is_dropped = true },
-        { .kind = HISTORY_CHANGED, .bytes = BLOCK_BYTES / 4 },
-        { .kind = HISTORY_DUE, .bytes = BLOCK_BYTES / 2 },
-        { .kind = HISTORY_SENT, .bytes = 60000 },
-        { .kind = HISTORY_DUE, .bytes = 20001, .is_dropped = true },
-        { .kind = HISTORY_DUE, .bytes = 20000 },
-    };
-    for (size_t i = 0; i < ARRAY_LEN(events); i++) {
-        const size_t before = count_events(events[i].kind);
-
-        add_sized_event(events[i].kind, /*at=*/1, events[i].bytes);
-
-        assert_int_equal(count_events(events[i].kind), events[i].is_dropped ? before : before + 1);
-    }
+    assert_string_equal(event_times(), "1, 4");
 }
 
 /* The group fits whole. The receiver is cut where the encoded event reaches 64 KiB, which leaves no
@@ -413,11 +377,6 @@ static void observe_alert_at(enum history_kind kind, wall_ms at)
                       EVENT(.kind = kind, .at = at, .labels = alert_labels));
 }
 
-static bool annotations_count_as_changed(uint64_t hash)
-{
-    return history_note_annotations(history, labels_fingerprint(alert_labels), hash);
-}
-
 /* Only the changes of state are recorded: the alert fires at 0, resolves at 3 and fires at 4. */
 static void alert_that_keeps_firing_is_recorded_once(void **state)
 {
@@ -446,10 +405,9 @@ static void muted_alert_stays_muted_until_it_resolves(void **state)
     for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
         observe_alert_at(steps[i].observed, (wall_ms)i);
 
-        /* The file gives the same state. A change of annotations does not affect it. */
+        /* The file gives the same state. */
         buf_reset(&encoded);
         history_drain(history, &encoded);
-        history_write(&encoded, EVENT(.kind = HISTORY_CHANGED, .labels = alert_labels));
         history_restore(restored, buf_view(&encoded));
         assert_int_equal(history_last_of(restored, labels_fingerprint(alert_labels)),
                          steps[i].state);
@@ -458,41 +416,6 @@ static void muted_alert_stays_muted_until_it_resolves(void **state)
     /* Only the steps that changed the state are recorded. */
     assert_string_equal(event_times(), "1, 2, 5, 6");
     history_free(restored);
-}
-
-static void annotations_of_an_unknown_alert_are_no_change(void **state)
-{
-    (void)state;
-    assert_false(annotations_count_as_changed(/*hash=*/1));
-    assert_false(annotations_count_as_changed(/*hash=*/2));
-}
-
-/* An annotation with a measured value changes at every evaluation, and would flood the history. The
- * first hash is the original text, not a change. */
-static void only_four_annotation_changes_of_a_firing_are_reported(void **state)
-{
-    (void)state;
-    observe_alert_at(HISTORY_MUTED, 1);
-    assert_false(annotations_count_as_changed(/*hash=*/0));
-    assert_false(annotations_count_as_changed(/*hash=*/0));
-
-    for (uint64_t hash = 1; hash <= 4; hash++) {
-        assert_true(annotations_count_as_changed(hash));
-        assert_false(annotations_count_as_changed(hash));
-    }
-    assert_false(annotations_count_as_changed(/*hash=*/5));
-}
-
-/* The hash of the annotations is not saved, so a restarted history cannot tell that they are the
- * same. */
-static void first_annotations_after_a_restart_are_a_change(void **state)
-{
-    (void)state;
-    observe_alert_at(HISTORY_MUTED, 1);
-
-    restart();
-
-    assert_true(annotations_count_as_changed(/*hash=*/1));
 }
 
 /* `at` is when the event was recorded, in milliseconds, and `seconds` is how much earlier it
@@ -871,7 +794,7 @@ static void selection_finds_its_events_in_compressed_blocks(void **state)
     history_list_add(&list, labels_fingerprint(labels), /*resolved=*/false);
     const struct history_event events[] = {
         { .kind = HISTORY_FIRING, .at = 1, .labels = labels },
-        { .kind = HISTORY_DUE,
+        { .kind = HISTORY_FAILED,
           .at = 2,
           .group = STR("{}:{a=\"b\", alertname=\"Disk \\\"a\\\"\"}") },
         { .kind = HISTORY_SENT, .at = 4, .count = 2, .list = buf_view(&list) },
@@ -948,17 +871,13 @@ int main(void)
         TEST(size_limit_drops_oldest_events),
         TEST(events_past_retention_are_dropped),
         TEST(blocks_fill_completely_and_are_dropped_whole),
-        TEST(change_and_due_events_do_not_displace_others),
-        TEST(credit_limits_change_and_due_events),
+        TEST(restore_skips_the_obsolete_events_of_an_old_file),
         TEST(strings_are_truncated_to_64_kib_in_total),
         TEST(event_larger_than_a_block_is_dropped),
         TEST(restore_stops_at_an_event_larger_than_a_block),
         TEST(peer_event_over_64_kib_is_ignored),
         TEST(alert_that_keeps_firing_is_recorded_once),
         TEST(muted_alert_stays_muted_until_it_resolves),
-        TEST(annotations_of_an_unknown_alert_are_no_change),
-        TEST(only_four_annotation_changes_of_a_firing_are_reported),
-        TEST(first_annotations_after_a_restart_are_a_change),
         TEST(happened_at_subtracts_seconds_unless_before_1970),
         TEST(notification_event_lists_alerts_or_reports_unknown),
         TEST(event_has_the_documented_encoding),

@@ -157,7 +157,8 @@ static bool perform_operation(struct api_op *operation)
                                                  sizeof *operation->incidents);
         for (size_t i = 0; i < operation->incident_alerts_count; i++)
             operation->incidents[i] = dispatch_read_incident(
-                fixture.alerting.dispatcher, operation->incident_alerts[i], operation->arena);
+                fixture.alerting.dispatcher, alert_fixture_at(&fixture.alerting, fixture.ahead_ms),
+                operation->incident_alerts[i], operation->arena);
         for (size_t i = 0; i < operation->alert_routes_count; i++)
             look_up_deliveries(operation->alert_routes[i]);
         if (operation->new_alert.n)
@@ -373,7 +374,7 @@ static void add_event(void)
     static const char *const kinds[HISTORY_KINDS] = { "firing",  "resolved", "sent",
                                                       "refused", "silenced", "silence-over",
                                                       "joined",  "left",     "muted",
-                                                      "changed", "due" };
+                                                      "",        "dropped" };
     struct history_event event = { .at = EPOCH_MS + scenario_ms(scenario_word(2)),
                                    .labels = parse_and_name_labels(scenario_word(3)),
                                    .receiver = scenario_option("to"),
@@ -591,12 +592,19 @@ int main(void)
         { 0 },
     };
     static const char *const paths[] = {
-        "tests/unit/api/alertmanager/v2.scn",       "tests/unit/api/alertmanager/alerts.scn",
-        "tests/unit/api/alertmanager/silences.scn", "tests/unit/api/alertmanager/summary.scn",
-        "tests/unit/api/alertmanager/counts.scn",   "tests/unit/api/alertmanager/events.scn",
-        "tests/unit/api/alertmanager/noise.scn",    "tests/unit/api/alertmanager/cluster.scn",
-        "tests/unit/api/alertmanager/why.scn",      "tests/unit/api/alertmanager/why_rules.scn",
-        "tests/unit/api/alertmanager/acks.scn",     NULL,
+        "tests/unit/api/alertmanager/v2.scn",
+        "tests/unit/api/alertmanager/alerts.scn",
+        "tests/unit/api/alertmanager/silences.scn",
+        "tests/unit/api/alertmanager/summary.scn",
+        "tests/unit/api/alertmanager/counts.scn",
+        "tests/unit/api/alertmanager/events.scn",
+        "tests/unit/api/alertmanager/noise.scn",
+        "tests/unit/api/alertmanager/cluster.scn",
+        "tests/unit/api/alertmanager/why.scn",
+        "tests/unit/api/alertmanager/why_rules.scn",
+        "tests/unit/api/alertmanager/acks.scn",
+        "tests/unit/api/alertmanager/history.scn",
+        NULL,
     };
     return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

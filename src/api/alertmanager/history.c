@@ -1,0 +1,455 @@
+/* GET /api/v2/tocsin/history lists the incidents that overlap a period, the latest start first.
+ * docs/reference/openapi.yaml describes the parameters and the response.
+ *
+ * The dispatcher supplies the records that are not settled, and the history all others. The handler
+ * makes four passes over a view of the history, outside the alert thread:
+ *
+ * 1. Select the alerts, by their labels or else by the period.
+ * 2. Merge the records of those alerts. Each record within the period becomes a row.
+ * 3. Add the last attempts to the rows, because a record has only the first notification.
+ * 4. Find the labels for the rows of the page, because a record has only a fingerprint.
+ *
+ * The memory is proportional to the incidents of the selected alerts, and is charged to the
+ * call. */
+#include "alert/naming.h"
+#include "api/alertmanager/deliveries_int.h"
+#include "api/alertmanager/events_int.h"
+#include "base/mem.h"
+#include "base/minmax.h"
+#include "base/num.h"
+#include "base/utf8.h"
+
+enum { LIMIT_DEFAULT = 100, ERROR_RUNES_MAX = 200 };
+
+static const struct str outcome_names[] = { STR_INIT("notified"), STR_INIT("muted"),
+                                            STR_INIT("missed"), STR_INIT("unknown"),
+                                            STR_INIT("waiting") };
+
+/* The key by which rows are sorted. It remains valid while incidents are added. */
+struct row_position {
+    wall_ms began_at;
+    fingerprint fp;
+};
+
+struct row {
+    struct row_position position;
+    const struct incident_record *record;
+    const struct incident_delivery *deciding;
+    wall_ms next_began_at; /* The start of the alert's next incident, or INT64_MAX. */
+
+    /* For each delivery, the last notification of the period that had the alert as firing, and a
+     * failure unless a success has followed it. NULL if the period has no attempt. */
+    struct last_attempt *attempts;
+    struct row *newer; /* The next row of the same alert. */
+};
+
+struct selected_alert {
+    const struct alert *stored; /* NULL if only the history has the alert. */
+    struct row *rows;           /* Oldest first. Pass 3 removes those that it has passed. */
+    struct labels *labels;      /* Set if the page has a row of the alert. */
+};
+
+struct history_request {
+    struct api_call *call;
+    struct arena *arena;
+
+    struct matchers filters;
+    struct str receiver; /* Empty for all receivers. */
+    wall_ms from, to;
+    unsigned outcomes; /* A bit for each of outcome_names, or 0 for all. */
+    bool only_failed, folds;
+    int64_t limit;
+    struct row_position cursor; /* The first position of the page. */
+
+    struct dispatch_view *current; /* Retained. It may be NULL. */
+    struct map64 alerts;           /* Maps a fingerprint to its struct selected_alert. */
+    struct incident_set records;
+    struct history_omissions omissions;
+    struct arena scratch;
+    struct row **rows;
+    size_t rows_count, rows_capacity;
+    size_t total_count, folded_count; /* The matching incidents on all pages. */
+};
+
+/* ---- Selecting alerts ---- */
+
+static struct selected_alert *select_alert(struct history_request *request, fingerprint fp)
+{
+    struct selected_alert *alert = map64_get(&request->alerts, fp);
+    if (!alert) {
+        alert = ARENA_NEW(request->arena, struct selected_alert);
+        map64_put(&request->alerts, fp, alert);
+
+        /* This map, the records and the view each have a slot, and are about half empty. */
+        api_hold(request->call, 6 * sizeof(struct map64_slot));
+    }
+    return alert;
+}
+
+static bool select_by_event(void *arg, const struct history_event *event)
+{
+    struct history_request *request = arg;
+    struct incident_record record;
+    arena_reset(&request->scratch);
+    api_omissions_add(&request->omissions, event);
+
+    if (request->filters.n) {
+        if (event->labels.n && api_matches(request->call, &request->filters, event->labels))
+            select_alert(request, labels_fingerprint(event->labels));
+    } else if (event->at >= request->from &&
+               incident_from_event(event, &request->scratch, &record) &&
+               record.began_at <= request->to) {
+        select_alert(request, record.fp);
+    }
+    return !api_cancelled(request->call);
+}
+
+static void select_past_alerts(struct history_request *request, struct history_view *history)
+{
+    for (size_t i = 0; i < request->filters.n; i++) {
+        const struct matcher *matcher = &request->filters.v[i];
+        if (matcher->op == MATCH_EQ && str_eq(matcher->name, STR("alertname")))
+            history_view_select_name(history, matcher->value);
+    }
+    history_view_visit(history, select_by_event, request);
+}
+
+/* ---- Rows ---- */
+
+/* Returns the last time at which the incident is known to have been open. */
+static wall_ms open_until(const struct incident_record *record)
+{
+    if (record->is_firing)
+        return INT64_MAX;
+    wall_ms until = max_i64(record->ended_at, max_i64(record->began_at, record->reported_at));
+    for (size_t i = 0; i < record->deliveries_count; i++)
+        until = max_i64(until, record->deliveries[i].notified_at);
+    return until;
+}
+
+/* Adds a row for each incident of one alert that overlaps the period and concerns the receiver. */
+static void add_rows(struct history_request *request, const struct incident_record *latest)
+{
+    struct selected_alert *alert = select_alert(request, latest->fp);
+    wall_ms next_began_at = INT64_MAX;
+    for (const struct incident_record *record = latest; record; record = record->older) {
+        const struct incident_delivery *deciding = incident_deciding(record, request->receiver);
+        const wall_ms began_at = deciding ? incident_shown_start(record, deciding) : 0;
+        if (deciding && began_at <= request->to && open_until(record) >= request->from) {
+            struct row *row = ARENA_NEW(request->arena, struct row);
+            *row = (struct row){ .position = { began_at, record->fp },
+                                 .record = record,
+                                 .deciding = deciding,
+                                 .next_began_at = next_began_at,
+                                 .newer = alert->rows };
+            alert->rows = row;
+            ARENA_RESERVE(request->arena, request->rows, request->rows_capacity,
+                          request->rows_count + 1);
+            request->rows[request->rows_count++] = row;
+        }
+        next_began_at = max_i64(record->began_at, record->reported_at);
+    }
+}
+
+/* Returns the attempts at a destination for the incident that an alert had at a time, or NULL if
+ * that has no row. The times of successive calls should not decrease. */
+static struct last_attempt *attempts_at(struct history_request *request, fingerprint fp,
+                                        const struct destination_name *to, wall_ms at)
+{
+    struct selected_alert *alert = map64_get(&request->alerts, fp);
+    while (alert && alert->rows && alert->rows->next_began_at <= at)
+        alert->rows = alert->rows->newer;
+    if (!alert || !alert->rows || alert->rows->position.began_at > at)
+        return NULL;
+
+    struct row *row = alert->rows;
+    const struct incident_delivery *delivery = incident_find(row->record, to);
+    if (!delivery || !delivery->notified_at || delivery->notified_at > at)
+        return NULL;
+    if (!row->attempts)
+        row->attempts =
+            arena_alloc_array(request->arena, row->record->deliveries_count, sizeof *row->attempts);
+    return &row->attempts[delivery - row->record->deliveries];
+}
+
+static bool read_attempt(void *arg, const struct history_event *event)
+{
+    struct history_request *request = arg;
+    const bool was_sent = event->kind == HISTORY_SENT;
+    if ((!was_sent && event->kind != HISTORY_FAILED) || event->at < request->from ||
+        event->at > request->to)
+        return !api_cancelled(request->call);
+
+    const struct destination_name to = { event->receiver, route_derivation_of_key(event->group) };
+    const struct str error = utf8_prefix(event->text, ERROR_RUNES_MAX);
+    struct str copy = STR_EMPTY; /* The alerts of the event share one copy of the error. */
+    for (size_t i = 0; i < history_list_count(event); i++) {
+        fingerprint fp;
+        const enum history_part part = history_list_at(event, i, &fp);
+        struct last_attempt *last = attempts_at(request, fp, &to, event->at);
+        if (!last)
+            continue;
+
+        last->failed_at = was_sent ? 0 : event->at;
+        if (was_sent && part == HISTORY_PART_FIRING)
+            last->sent_at = event->at;
+        if (!was_sent && !str_eq(last->error, error)) {
+            if (copy.n == 0)
+                copy = arena_str(request->arena, error);
+            last->error = copy;
+        }
+    }
+    return !api_cancelled(request->call);
+}
+
+/* Returns true if the last attempt at one of the receiver's integrations has failed. */
+static bool has_failed(const struct history_request *request, const struct row *row)
+{
+    for (size_t i = 0; i < row->record->deliveries_count; i++) {
+        const struct incident_delivery *delivery = &row->record->deliveries[i];
+        if (request->receiver.n &&
+            !str_eq(request->receiver, destination_receiver(delivery->to->integration)))
+            continue;
+        if (outcome_reason_is_failure(delivery->reason) ||
+            (row->attempts && row->attempts[i].failed_at))
+            return true;
+    }
+    return false;
+}
+
+/* After an interruption, an incident without a flush may have been a long one. */
+static bool ended_before_first_flush(const struct row *row)
+{
+    const enum outcome_gap gap = row->record->gap;
+    return row->record->ended_at && row->deciding->reason == REASON_NO_FLUSH &&
+           (gap == GAP_NONE || gap == GAP_IN_PROGRESS);
+}
+
+/* Returns the bit of an outcome, or 0 for an unknown name. */
+static unsigned outcome_bit(struct str name)
+{
+    const size_t index = str_index(outcome_names, ARRAY_LEN(outcome_names), name);
+    return index < ARRAY_LEN(outcome_names) ? 1u << index : 0;
+}
+
+static int compare_positions(struct row_position a, struct row_position b)
+{
+    if (a.began_at != b.began_at)
+        return a.began_at > b.began_at ? -1 : 1;
+    return mem_compare_u64(&a.fp, &b.fp);
+}
+
+static int by_position(const void *a, const void *b)
+{
+    const struct row *const *x = a, *const *y = b;
+    return compare_positions((*x)->position, (*y)->position);
+}
+
+/* Counts the rows that match, and keeps those from the cursor on, in order. */
+static void filter_rows(struct history_request *request)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < request->rows_count && !api_cancelled(request->call); i++) {
+        struct row *row = request->rows[i];
+        const unsigned outcome = outcome_bit(api_outcome_name(row->record, row->deciding));
+        if ((request->outcomes && !(request->outcomes & outcome)) ||
+            (request->only_failed && !has_failed(request, row)))
+            continue;
+        if (request->folds && ended_before_first_flush(row)) {
+            request->folded_count++;
+            continue;
+        }
+        request->total_count++;
+        if (compare_positions(row->position, request->cursor) >= 0)
+            request->rows[kept++] = row;
+    }
+    request->rows_count = kept;
+    mem_sort(request->rows, kept, sizeof(struct row *), by_position);
+}
+
+/* ---- The response ---- */
+
+/* Finds the labels for the first `count` rows. They stay empty if the history has dropped them. */
+static void find_labels(struct history_request *request, struct history_view *history, size_t count)
+{
+    size_t missing_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct selected_alert *alert = map64_get(&request->alerts, request->rows[i]->position.fp);
+        if (alert->labels)
+            continue;
+        alert->labels = ARENA_NEW(request->arena, struct labels);
+        if (alert->stored)
+            *alert->labels = alert_labels(alert->stored, request->arena);
+        else
+            missing_count++;
+    }
+
+    struct history_event event;
+    while (missing_count > 0 && !api_cancelled(request->call) &&
+           history_view_next(history, &request->scratch, &event)) {
+        struct selected_alert *alert =
+            map64_get(&request->alerts, labels_fingerprint(event.labels));
+        if (event.labels.n && alert && alert->labels && alert->labels->n == 0) {
+            *alert->labels = labels_copy(request->arena, event.labels);
+            missing_count--;
+        }
+        arena_reset(&request->scratch);
+    }
+}
+
+static void write_row(struct history_request *request, const struct row *row, struct json_writer *w)
+{
+    arena_reset(&request->scratch);
+    const struct selected_alert *alert = map64_get(&request->alerts, row->position.fp);
+    const struct str fp =
+        arena_printf(&request->scratch, "%016llx", (unsigned long long)row->position.fp);
+
+    jw_object(w);
+    jw_kv(w, STR("name"),
+          alert->labels->n ? naming_alert_text(&request->scratch, *alert->labels) : fp);
+    jw_kv(w, STR("fingerprint"), fp);
+    api_write_labels(w, STR("labels"), *alert->labels);
+    api_write_incident(w, row->record, row->deciding, row->attempts);
+    if (row->next_began_at != INT64_MAX)
+        api_write_time(w, STR("nextBeganAt"), wire_time_from_ms(row->next_began_at));
+    jw_object_end(w);
+}
+
+static void write_page(struct history_request *request, size_t count)
+{
+    struct json_writer w;
+    api_body_begin(request->call, &w);
+    jw_object(&w);
+    jw_key_array(&w, STR("incidents"));
+    for (size_t i = 0; i < count && !api_cancelled(request->call); i++)
+        write_row(request, request->rows[i], &w);
+    jw_array_end(&w);
+
+    jw_kv_u64(&w, STR("total"), request->total_count);
+    jw_kv_u64(&w, STR("folded"), request->folded_count);
+    if (count < request->rows_count) {
+        const struct row_position next = request->rows[count]->position;
+        jw_kv(&w, STR("next"),
+              arena_printf(request->arena, "%lld.%016llx", (long long)next.began_at,
+                           (unsigned long long)next.fp));
+    }
+    api_omissions_write(&request->omissions, request->arena, &w);
+    jw_object_end(&w);
+}
+
+/* ---- Requests ---- */
+
+static void request_end(void *arg)
+{
+    struct history_request *request = arg;
+    if (request->current)
+        dispatch_view_release(request->current);
+    matchers_deinit(&request->filters);
+    map64_deinit(&request->alerts);
+    incident_set_deinit(&request->records);
+    arena_deinit(&request->scratch);
+}
+
+static void on_records(struct api_op *op)
+{
+    struct history_request *request = op->state;
+    if (!api_op_ok(op, 503, request_end))
+        return;
+
+    request->omissions = (struct history_omissions){ .from = request->from,
+                                                     .to = request->to,
+                                                     .extent = history_view_extent(op->history) };
+    select_past_alerts(request, op->history);
+    api_read_incidents(op, &request->alerts, &request->records);
+    const struct incident_record *latest;
+    for (size_t cursor = 0; !api_cancelled(request->call) &&
+                            (latest = map64_next(&request->records.latest, &cursor)) != NULL;)
+        add_rows(request, latest);
+    history_view_visit(op->history, read_attempt, request);
+    filter_rows(request);
+
+    const size_t count = min_size(request->rows_count, (size_t)request->limit);
+    find_labels(request, op->history, count);
+    history_view_free(op->history);
+    write_page(request, count);
+    request_end(request);
+    api_body_end_tagged(op->user);
+}
+
+/* Selects the stored alerts that match, and requests their records. */
+static void on_alerts(struct api_op *op)
+{
+    struct history_request *request = op->state;
+    if (!api_op_ok(op, 503, request_end))
+        return;
+
+    request->current = op->view;
+    const size_t count = op->view ? op->view->alerts_count : 0;
+    uint64_t *hashes = arena_alloc_array(request->arena, count, sizeof *hashes);
+    for (size_t i = 0; i < count && !api_cancelled(request->call); i++) {
+        const struct alert *alert = op->view->alerts[i].alert;
+        arena_reset(&request->scratch);
+        if (request->filters.n &&
+            !api_matches(request->call, &request->filters, alert_labels(alert, &request->scratch)))
+            continue;
+        select_alert(request, alert->fp)->stored = alert;
+        hashes[op->incident_alerts_count++] = alert->nflog_hash;
+    }
+    op->incident_alerts = hashes;
+    api_submit(request->call, API_DELIVERIES, on_records);
+}
+
+/* This and the following functions respond with 400 and return false if a parameter is invalid. */
+static bool read_period(struct api_call *call, struct history_request *request)
+{
+    request->to = INT64_MAX;
+    if (!api_event_param_time(call, STR("from"), &request->from) ||
+        !api_event_param_time(call, STR("to"), &request->to))
+        return false;
+    return request->from <= request->to ||
+           api_respond_bad(call, STR("from: a time before the end of the period"));
+}
+
+static bool read_outcomes(struct api_call *call, unsigned *outcomes)
+{
+    struct str rest = http_param_get(&call->params, STR("outcome")), name;
+    while (rest.n && str_split(&rest, ',', &name)) {
+        if (!outcome_bit(name))
+            return api_respond_bad(call,
+                                   STR("outcome: notified, muted, missed, unknown or waiting"));
+        *outcomes |= outcome_bit(name);
+    }
+    return true;
+}
+
+static bool read_cursor(struct api_call *call, struct row_position *cursor)
+{
+    struct str rest = http_param_get(&call->params, STR("cursor")), time;
+    *cursor = (struct row_position){ .began_at = INT64_MAX };
+    if (rest.n == 0)
+        return true;
+    if (str_split(&rest, '.', &time) && num_parse_i64(time, 10, &cursor->began_at) &&
+        listing_parse_id(rest, &cursor->fp))
+        return true;
+    return api_respond_bad(call, STR("cursor: the value of next in an earlier response"));
+}
+
+void api_get_history(struct api_call *call)
+{
+    struct history_request *request = ARENA_NEW(call->req->arena, struct history_request);
+    request->call = call;
+    request->arena = call->req->arena;
+    request->receiver = http_param_get(&call->params, STR("receiver"));
+    request->only_failed = api_param_bool(call, STR("failed"), /*fallback=*/false);
+    request->folds = api_param_bool(call, STR("fold"), /*fallback=*/false);
+    request->limit = LIMIT_DEFAULT;
+    if (!listing_param_limit(call, &request->limit) || !read_period(call, request) ||
+        !read_outcomes(call, &request->outcomes) || !read_cursor(call, &request->cursor) ||
+        !api_param_filter(call, &request->filters))
+        return;
+
+    incident_set_init(&request->records, request->arena);
+    arena_init(&request->scratch, ARENA_NO_LIMIT);
+    call->op.state = request;
+    api_submit(call, API_ALERTS, on_alerts);
+}

@@ -1,0 +1,139 @@
+"""Tests the questions of a postmortem against a running server. The expected answers are what the
+test did and what its receiver got.
+"""
+
+import json
+import pathlib
+import time
+
+from harness import (
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    call,
+    get_json,
+    post_alerts,
+    post_silence,
+    rfc3339,
+    run,
+    silence,
+    wait_for,
+)
+
+CONFIG = """
+route:
+  receiver: discard
+  group_by: [alertname]
+  group_wait: 0s
+  group_interval: 1s
+  routes:
+  - {matchers: [alertname=Misspelt], receiver: pager}
+  - {matchers: [alertname=~"DiskFull|Tocsin.*"], receiver: pager}
+  - {matchers: [team=payroll], receiver: data-team}
+  - {matchers: [alertname=Slow], receiver: pager, group_wait: 1h}
+receivers:
+- {name: discard}
+- {name: pager, webhook_configs: [{url: "URLpager"}]}
+- {name: data-team, webhook_configs: [{url: "URLrevoked"}]}
+"""
+
+
+def start(*flags, config=CONFIG):
+    sink = Sink(respond=lambda n, path, body: 401 if path == "/revoked" else 200)
+    return Server(config.replace("URL", sink.url), extra=list(flags)), sink
+
+
+def ctl(server, *arguments, status=0):
+    code, out, errors = run(
+        [TOCSINCTL, f"--url=http://127.0.0.1:{server.port}", "alert", *arguments]
+    )
+    assert code == status, errors
+    return out + errors
+
+
+def outcomes(server, query=""):
+    rows = get_json(server.port, "/api/v2/tocsin/history?" + query)["incidents"]
+    return sorted((row["labels"]["alertname"], row["outcome"]) for row in rows)
+
+
+def test_silenced_first_incident_is_explained_after_a_second_one():
+    server, sink = start()
+    labels = {"instance": "db1"}
+    silence_id = post_silence(server.port, silence(labels, author="ann"))
+    post_alerts(server.port, alert("DiskFull", labels))
+    wait_for("the muting", lambda: outcomes(server) == [("DiskFull", "muted")])
+    post_alerts(server.port, alert("DiskFull", labels, ends=time.time()))
+    settled = b'outcome="muted",receiver="pager"} 1'
+    wait_for("the end", lambda: settled in call(server.port, "GET", "/metrics").body, every=0.2)
+    call(server.port, "DELETE", "/api/v2/silence/" + silence_id)
+
+    between = rfc3339(time.time())
+    post_alerts(server.port, alert("DiskFull", labels))
+    wait_for("the page", lambda: sink.calls and ("DiskFull", "notified") in outcomes(server))
+
+    _, paged = ctl(server, "history", f"--start={between}").splitlines()
+    assert paged.startswith("DiskFull on db1") and "firing  notified pager/webhook[0] at" in paged
+    assert f"silence {silence_id} of ann" in ctl(server, "why", "DiskFull").split("earlier")[1]
+
+    # The start that the list prints selects that incident.
+    muted = ctl(server, "history", "--outcome=muted").splitlines()[1]
+    name, summary, *_ = ctl(
+        server, "why", "DiskFull", "--time=" + muted.split("  ")[1]
+    ).splitlines()
+    assert name == "DiskFull on db1"
+    assert "No notification was sent" in summary and silence_id in summary
+
+
+def test_corrected_route_does_not_explain_an_ended_incident():
+    """The reload comes after the alert's end, but before a flush has found that."""
+    server, _ = start(config=CONFIG.replace("group_wait: 0s", "group_wait: 1h"))
+    post_alerts(server.port, alert("Misspelled"))
+    post_alerts(server.port, alert("Misspelled", ends=time.time()))
+
+    path = pathlib.Path(server.config_path)
+    path.write_text(path.read_text().replace("Misspelt", "Misspelled"))
+    assert call(server.port, "POST", "/-/reload").status == 200
+
+    for command in "why", "history":
+        out = ctl(server, command, "Misspelled")
+        assert "discard" in out and "no integration" in out and "pager" not in out, out
+
+
+def test_failing_receiver_is_named_and_its_link_lists_waiting_incidents():
+    server, sink = start("--alerts.builtin=on")
+    labels = {"team": "payroll"}
+    post_alerts(server.port, alert("Ends", labels), alert("Stays", labels), alert("Slow"))
+    wait_for("both failures", lambda: len(outcomes(server, "failed=true")) == 2)
+    post_alerts(server.port, alert("Ends", labels, ends=time.time()))
+
+    pages = lambda: [body for body in sink.bodies() if body["receiver"] == "pager"]
+    [page] = wait_for("the built-in alert", pages, deadline=60, every=0.1)[0]["alerts"]
+
+    assert page["labels"] == {
+        "alertname": "TocsinNotificationsFailing",
+        "receiver": "data-team",
+        "severity": "critical",
+    }
+    summary = "Notifications to data-team are failing (webhook[0]: status code 401)."
+    assert page["annotations"]["summary"] == summary
+    assert "payroll" not in json.dumps(page)
+    query = page["generatorURL"].split("/#/history?")[1]
+    assert outcomes(server, query) == [("Ends", "missed"), ("Stays", "waiting")]
+    assert "401" in ctl(server, "history", "--missed", "Stays")
+    assert "waits for the next flush" in ctl(server, "history", "--missed", "Slow")
+
+
+def test_alerts_over_a_limit_are_reported_after_a_restart():
+    server, _ = start("--alerts.per-alertname-limit=2")
+    post_alerts(server.port, *[alert("Slow", {"n": str(n)}) for n in range(2)])
+    assert "dropped" not in ctl(server, "history", "--missed")
+
+    post_alerts(server.port, *[alert("Slow", {"n": str(n)}) for n in range(2, 5)])
+    server.stop()
+    server.restart()
+    server.wait_ready()
+
+    assert "dropped 3 alerts" in ctl(server, "history", "--missed")
+    assert "dropped 3 alerts" in ctl(server, "why", "Slow", "n=4", status=1)
+    assert "--start" in ctl(server, "history", "--start=yesterday", status=1)
