@@ -157,13 +157,17 @@ def shoot_alerts(camera, port):
     for name, address, text in (
         ("alert-group", "#/alerts?filter=namespace=checkout,severity=warning", "Details"),
         ("why", "#/why?filter=alertname=" + example.UNDELIVERED, "401"),
-        ("history", "#/history", "Events"),
         ("noise", "#/noise?span=1d", "KubePodCrashLooping"),
         ("routes", "#/routes?filter=severity=critical", "These labels go to"),
     ):
         camera.load(port, address)
         camera.see(text)
         camera.save(name)
+
+    camera.load(port, "#/history?filter=alertname=~%22Postgres.*|Kafka.*|KubeScheduler.*%22")
+    camera.press("summary:has([data-outcome=waiting])", example.UNDELIVERED)
+    camera.find(".events li", "401")
+    camera.save("history")
 
 
 def shoot_notification(camera, port, smtp):

@@ -267,7 +267,8 @@ def test_ui_group_silence_leaves_other_critical_alerts_paging(fixture, browser):
     assert len(silenced_labels(server)) == 5
 
     browser.open(server.port, "#/history")
-    browser.see(f'host="{hosts[0]}"', "A on " + hosts[0])
+    browser.press("summary", "A on " + hosts[0])
+    browser.find(".events li", "firing")
     assert hosts[0][:8] not in browser.texts(".events a")
 
 
@@ -362,7 +363,7 @@ def test_ui_upstream_link_formats_open_the_right_page(fixture, browser):
         ),
         (
             "#/history?filter=" + quote('{alertname="DiskFull", instance="db1"}'),
-            ["firing", "sent to oncall"],
+            ["still firing", "notified oncall"],
         ),
         ("#/alerts?filter=alertname%3DQuiet", ["Not shown: 1 silenced"]),
         ("alertmanager-discovery", ["No external Alertmanagers"]),
@@ -530,7 +531,7 @@ def test_ui_acknowledge_dialog_covers_only_the_listed_alerts(fixture, browser):
 
 @in_browser
 def test_ui_history_marks_notifications_with_several_alert_names(fixture, browser):
-    """One notification covers 14 alert names, and must be marked in the timeline lane of each."""
+    """One notification covers 14 alert names, and must be marked in the row of each."""
     sink = Sink()
     config = BY_NAMESPACE.replace("group_wait: 0s", "group_wait: 0s, group_interval: 1s")
     server = Server(config % sink.url)
@@ -539,31 +540,36 @@ def test_ui_history_marks_notifications_with_several_alert_names(fixture, browse
     assert "14 alerts" in wait_for("the notification", sent, deadline=30)[0]["text"]
 
     browser.load(server.port, "#/history")
-    browser.see("Showing 12 of 14 alert names")
-    browser.press("button", "Show all")
-    wait_for(
-        "a mark in each lane",
-        lambda: (
-            len(browser.driver.find_elements(By.CSS_SELECTOR, ".lanes tr:has(rect.sent)")) == 14
-        ),
-    )
+    browser.see("14 incidents")
+    assert len(browser.texts("summary:has(.incident-bar i)")) == 14
+    browser.press("button", "Muted")
+    browser.see("No incidents match")
+    browser.press("button", "All")
+    browser.see("14 incidents")
 
-    # Later events push the notification off the first page, but not off the timeline.
+    # The field From changes the start of a period that precedes the history.
+    browser.load(server.port, "#/history?to=2020-06-15T12:00:00Z")
+    browser.find(".period-field input").send_keys(webdriver.Keys.ARROW_DOWN)
+    wait_for("the start in the URL", lambda: "from=20" in browser.driver.current_url)
+    browser.see("No incidents match", "The history has no records from before")
+
     post_alerts(server.port, *[alert("Storm", {"n": str(n)}) for n in range(1100)])
     wait_for("the whole storm", lambda: any(len(m["alerts"]) == 1100 for m in sink.bodies()))
     browser.load(server.port, "#/history")
-    browser.see("firing at the peak", "Showing events 1 to 50. Older events exist.")
-    browser.find(".lanes tr:has(rect.sent)", "Name")
+    browser.see("1,114 incidents", "Showing incidents 1 to 50.")
     browser.press("a", "Older")
-    browser.see("Showing events 51 to 100.")
+    browser.see("Showing incidents 51 to 100.")
 
     browser.press("a", "Noise report")
     browser.see("The history has no older events", "Notifications per", "1,114")
     browser.press("button", "Firings")
     browser.find(".noise-ranking tbody tr:first-child", "Storm")
     browser.press("a", "Name3")
-    browser.see("sent to", "firing Name3 on")
-    wait_for("only the lane of that name", lambda: browser.texts(".lanes th") == ["Name3"])
+    browser.see("1 incident")
+    browser.press("summary", "Name3 on")
+    browser.find(".events li", "sent to")
+    browser.press(".events a", "Why")
+    browser.see("was notified at", "next flush")
 
 
 @in_browser

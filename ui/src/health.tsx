@@ -71,7 +71,11 @@ export function Banner({ session, cluster }: { session: Session; cluster: Cluste
       : (signal) => getV1<{ reloadConfigSuccess: boolean }>("status/runtimeinfo", signal),
     "reload",
   ).data?.data;
-  const params = new URLSearchParams({ filter: SERVER_ALERTS, by: "alertname", silenced: "false" });
+  const params = new URLSearchParams({
+    filter: SERVER_ALERTS,
+    by: "alertname,receiver,severity",
+    silenced: "false",
+  });
   params.set("limit", String(SERVER_ALERTS_MAX));
   const alerts = useTocsinApi<Groups>(session.alerts ? "groups?" + params : null, 30_000).data;
 

@@ -5,7 +5,7 @@ import { type Live, SESSION_EXPIRED, useTocsinApi } from "./api";
 import { type Place, logIn, navigate, withParams } from "./router";
 import type { Labels, Mutes } from "./types";
 import { formatTime, formatIso, formatRelative } from "./time";
-import { inPlainWords } from "./words";
+import { withDestinationNames } from "./words";
 
 export const LogInButton = () => (
   <button type="button" class="primary" onClick={logIn}>
@@ -140,7 +140,7 @@ export function LinkedText({ text }: { text: string }) {
 /* Renders text from the server, formatting its timestamps and linking its silence IDs. Only the
  * preceding text tells those from other UUIDs, such as the uid of a pod. */
 export function ServerText({ text }: { text: string }) {
-  const parts = inPlainWords(text).split(
+  const parts = withDestinationNames(text).split(
     /(\d{4}-\d\d-\d\dT[\d:.]+Z|(?<=silence |\()[\da-f]{8}-[\da-f]{4}-[\da-f-]{22}\b)/,
   );
   return (

@@ -32,6 +32,7 @@ export function destinationParts(name: string): [string, string?] {
   const slash = name.lastIndexOf("/");
   const receiver = name.slice(0, slash),
     integration = name.slice(slash + 1);
+  if (integration === "none[0]") return [receiver];
   const service = serviceName(integration);
   return integration.startsWith(receiver.toLowerCase() + "[") ? [service] : [receiver, service];
 }
@@ -47,9 +48,5 @@ const DESTINATION = new RegExp(
   "g",
 );
 
-/* Rewords a sentence from the history or from an explanation. */
-export const inPlainWords = (text: string) =>
-  text
-    .replace(DESTINATION, destinationName)
-    .replace(/(^|; )flush due/, "$1ready to notify")
-    .replace(/\bnext flush\b/, "next check");
+/* Applies destinationName() to each integration in a sentence from the server. */
+export const withDestinationNames = (text: string) => text.replace(DESTINATION, destinationName);

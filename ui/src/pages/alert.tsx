@@ -58,7 +58,7 @@ export default function AlertPage({ place, session }: { place: Place; session: S
         )}
         {alert && <Details member={member} alert={alert} acks={incident.acks} session={session} />}
         <Explanations
-          fingerprintParam={"fingerprint=" + member.fingerprint}
+          fingerprint={member.fingerprint}
           key={member.state + ackId}
           matchers={fromLabels(labels)}
         />

@@ -396,7 +396,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
               {receiverName && (
                 <p class="dim">
                   {recent?.length === 0 && `The history has no notification to ${receiverName}. `}
-                  <a href="#/history?kind=notification">Show all notifications</a>
+                  <a href="#/history?outcome=notified">Show all notified incidents</a>
                 </p>
               )}
             </>

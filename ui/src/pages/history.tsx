@@ -1,225 +1,262 @@
-/* The History page. A timeline shows when each alert name fired and when notifications were sent.
- * The server aggregates it from all events of the period. A table below it lists one page of them. */
+/* The History page. It lists the incidents of a period on a timeline, each with who was notified
+ * and when, or why nobody was. A row opens the events of its incident. */
 import { useState } from "preact/hooks";
 import { get, useLive, useTocsinApi } from "../api";
-import { alertText } from "../naming";
-import { Empty, Loaded, Time, ServerText } from "../parts";
-import { type Place, withParams } from "../router";
-import { DAY_MS, formatDuration, formatIso, now, parseDuration } from "../time";
-import type { HistoryEvent } from "../types";
-import {
-  type Report,
-  type Row,
-  Controls,
-  Coverage,
-  MoreRows,
-  NameLink,
-  Plot,
-  ROWS_MAX,
-  TimeAxis,
-  apiParams,
-  formatCount,
-  select,
-} from "./history_parts";
+import { Empty, LabelList, Loaded, ServerText, Time } from "../parts";
+import { type Place, labelsLink, withParams } from "../router";
+import { formatDuration, formatIso, formatTime, now } from "../time";
+import type { HistoryEvent, Labels } from "../types";
+import { destinationName } from "../words";
+import { Controls, MISSED, apiParams, formatCount, periodOf, select } from "./history_parts";
+import { Warnings, incidentWhyLink } from "./why";
 
-const KINDS = {
-  alert: "alerts",
-  group: "groups",
-  notification: "notifications",
-  silence: "silences",
-  cluster: "cluster",
-  missed: "missed incidents",
+const REFRESH_MS = 30_000;
+const PAGE_INCIDENTS = 50;
+const EVENTS_MAX = 200;
+
+/* The choices of the outcome filter, with their URL parameters. */
+const NO_OUTCOME = { outcome: null, fold: null, failed: null };
+const OUTCOMES: Record<string, Record<string, string | null>> = {
+  All: NO_OUTCOME,
+  Notified: { ...NO_OUTCOME, outcome: "notified" },
+  Muted: { ...NO_OUTCOME, outcome: "muted" },
+  Missed: { ...NO_OUTCOME, ...MISSED },
+  Failed: { ...NO_OUTCOME, failed: "true" },
 };
-const LANES_DEFAULT = 12;
-const PAGE_EVENTS = 50;
 
-/* Shortens very long words by removing the middle, which is the least distinctive part. */
-const shortened = (text: string) =>
-  text.replace(/\S{120,}/g, (word) => `${word.slice(0, 40)}…${word.slice(-20)}`);
-
-/* In an event about one alert, replaces the label set by the name of the alert. */
-const textOf = ({ kind, text, labels }: HistoryEvent) =>
-  kind === "alert"
-    ? text.replace(/\{(?:[^"}]|"(?:[^"\\]|\\.)*")*\}/, () => alertText(labels))
-    : text;
-
-interface Run {
-  event: HistoryEvent; // the newest one
-  times: number;
-  since: string;
+interface Delivery {
+  receiver: string;
+  outcome: "notified" | "muted" | "missed" | "unknown" | "waiting";
+  kind?: "escalation" | "fallback";
+  notifiedAt?: string;
+  reason?: string;
+  lastSentAt?: string;
+  failedAt?: string;
+  error?: string;
+}
+interface Incident {
+  name: string;
+  fingerprint: string;
+  labels: Labels;
+  outcome: Delivery["outcome"];
+  beganAt: string;
+  endedAt?: string;
+  firing?: boolean;
+  nextBeganAt?: string;
+  deliveries: Delivery[];
+}
+interface IncidentPage {
+  incidents: Incident[];
+  total: number;
+  folded: number;
+  next?: string;
+  warnings?: string[];
 }
 
-/* Collapses repeated identical events for one alert or notification target into one row, even if
- * unrelated events occur between them. */
-function runsOf(events: HistoryEvent[]): Run[] {
+const countIncidents = (count: number) => `${formatCount(count)} incident${count === 1 ? "" : "s"}`;
+
+/* ---- Events ---- */
+
+/* Removes the label set from the text of an event, because the row names the alert. */
+const textOf = (event: HistoryEvent) =>
+  Object.keys(event.labels).length
+    ? event.text.replace(/ \{(?:[^"}]|"(?:[^"\\]|\\.)*")*\}/, "")
+    : event.text;
+
+interface Run {
+  event: HistoryEvent; // the first one
+  times: number;
+  until: string;
+}
+
+/* Orders events oldest first, and collapses the equal failures of one integration into one row. */
+function runsOf(newestFirst: HistoryEvent[]): Run[] {
   const runs: Run[] = [];
-  const lastRuns = new Map<string, Run>();
-  for (const event of events) {
-    const subject = (event.groupId ?? JSON.stringify(event.labels)) + (event.receiver ?? "");
-    const last = lastRuns.get(subject);
-    if (last?.event.text === event.text) {
+  const lastRuns = new Map<string | undefined, Run>();
+  for (const event of [...newestFirst].reverse()) {
+    const last = lastRuns.get(event.receiver);
+    if (!event.ok && last?.event.text === event.text) {
       last.times++;
-      last.since = event.at;
+      last.until = event.at;
     } else {
-      const run = { event, times: 1, since: event.at };
+      const run = { event, times: 1, until: event.at };
       runs.push(run);
-      lastRuns.set(subject, run);
+      lastRuns.set(event.receiver, run);
     }
   }
   return runs;
 }
 
-const peakOf = (row: Row) => Math.max(...row.series.firing);
+const EventRow = ({ event, times, until }: Run) => (
+  <li data-outcome={event.ok ? undefined : "missed"}>
+    <Time at={event.at} seconds />
+    <span>
+      <ServerText text={textOf(event)} />{" "}
+      {times > 1 ? (
+        <b>
+          {times} times until <Time at={until} seconds />
+        </b>
+      ) : (
+        <span class="dim">{event.host ?? event.node}</span>
+      )}
+    </span>
+  </li>
+);
 
-/* Draws the number of all firing alerts on a linear scale, on which a storm stands out. */
-function FiringChart({ place, report }: { place: Place; report: Report }) {
-  const { firing } = report.total.series;
-  const peak = peakOf(report.total);
-  const area = firing.map((count, i) =>
-    count ? `M${i} 100v-${Math.max(2, (100 * count) / peak)}h1V100` : "",
+function Events({ incident }: { incident: Incident }) {
+  const { fingerprint, labels, beganAt, nextBeganAt } = incident;
+  const params = new URLSearchParams({ fingerprint, from: beganAt, limit: String(EVENTS_MAX) });
+  if (nextBeganAt) params.set("to", formatIso(Date.parse(nextBeganAt) - 1));
+  const live = useTocsinApi<{ events: HistoryEvent[]; next?: string }>(
+    "events?" + params,
+    REFRESH_MS,
   );
   return (
-    <div class="firing-chart">
-      <div>
-        All alerts
-        <b>{formatCount(peak)}</b>
-        <span class="dim">firing at the peak</span>
-      </div>
-      <Plot
-        place={place}
-        report={report}
-        label={`Firing alerts over time, at most ${peak}`}
-        describe={(i) => [`${formatCount(firing[i])} firing`]}
-      >
-        <path class="fires" d={area.join("")} />
-      </Plot>
+    <div class="events">
+      <LabelList labels={labels} />
+      <Loaded live={live}>
+        {({ events, next }) => (
+          <ol>
+            {next && <li class="dim">Only the last {EVENTS_MAX} events are shown.</li>}
+            {!events.length && <li class="dim">The history has no events of this incident.</li>}
+            {runsOf(events).map((run) => (
+              <EventRow {...run} />
+            ))}
+          </ol>
+        )}
+      </Loaded>
+      {Object.keys(labels).length > 0 && (
+        <>
+          <a href={incidentWhyLink(labels, beganAt) + "&fingerprint=" + fingerprint}>Why</a> ·{" "}
+          <a href={labelsLink("history", labels) + "&span=30d"}>Incidents of this alert</a>
+        </>
+      )}
     </div>
   );
 }
 
-/* Draws one row of the timeline. All rows have the same scale. Any firing fills a quarter of the
- * height, so that the time before a storm does not look quiet. */
-function Lane({ place, report, row }: { place: Place; report: Report; row: Row }) {
-  const { firing, notifications, failures } = row.series;
-  const peak = Math.max(...report.alerts.rows.map(peakOf));
-  const area = firing.map((count, i) =>
-    count ? `M${i} 100v-${25 + 75 * Math.sqrt(count / peak)}h1V100` : "",
-  );
-  const markWidth = Math.min(0.5, firing.length / 200);
-  const marks = (counts: number[], style: string, offset: number) =>
-    counts.map(
-      (count, i) =>
-        count > 0 && <rect class={style} x={i + offset} width={markWidth} y={60} height={40} />,
-    );
-  const describe = (i: number) => [
-    ...(firing[i] ? [`${formatCount(firing[i])} firing`] : []),
-    `${formatCount(notifications[i])} sent, ${formatCount(failures[i])} failed`,
-  ];
+/* ---- The timeline ---- */
+
+/* The times at the two ends of the timeline, in Unix milliseconds. */
+interface Axis {
+  from: number;
+  to: number;
+}
+
+const endOf = ({ firing, endedAt, beganAt }: Incident) =>
+  firing ? now() : Date.parse(endedAt ?? beganAt);
+
+/* Returns the part of the period that has the incidents. */
+function axisOf(incidents: Incident[], period: Axis): Axis {
+  const from = Math.max(period.from, Math.min(...incidents.map((i) => Date.parse(i.beganAt))));
+  const to = Math.min(period.to, Math.max(...incidents.map(endOf)));
+  return { from, to: Math.max(to, from + 1000) };
+}
+
+/* Draws the duration of an incident, with a mark for each notification that its row names. */
+function Bar({ incident, axis }: { incident: Incident; axis: Axis }) {
+  const percent = (time: number) => (100 * (time - axis.from)) / (axis.to - axis.from);
+  const left = Math.min(100, Math.max(0, percent(Date.parse(incident.beganAt))));
+  const right = Math.min(100, percent(endOf(incident)));
+  const marks = incident.deliveries
+    .flatMap((delivery) => [delivery.notifiedAt, delivery.lastSentAt])
+    .map((time) => percent(Date.parse(time ?? "")))
+    .filter((position) => position >= 0 && position <= 100);
   return (
-    <Plot
-      place={place}
-      report={report}
-      label={`Firings: ${row.firings}, notifications: ${row.notifications}, failures: ${row.failures}`}
-      describe={describe}
-    >
-      <path class="fires" d={area.join("")} />
-      {marks(notifications, "sent", 0.5 - markWidth)}
-      {marks(failures, "refused", 0.5)}
-    </Plot>
+    <span class="incident-bar" aria-hidden="true">
+      <span
+        data-outcome={incident.outcome}
+        style={{ left: `${left}%`, width: `${right - left}%` }}
+      />
+      {marks.map((position) => (
+        <i style={{ left: `${position}%` }} />
+      ))}
+    </span>
   );
 }
 
-function Timeline({ place, span }: { place: Place; span: string }) {
-  const [limit, setLimit] = useState(LANES_DEFAULT);
-  const params = apiParams(place, ["receiver", "from", "to"], {
-    since: span,
-    sort: "firings",
-    buckets: "200",
-    limit: String(limit),
-  });
+function DeliveryLine({ delivery }: { delivery: Delivery }) {
+  const { receiver, outcome, kind, notifiedAt, reason, lastSentAt, failedAt, error } = delivery;
   return (
-    <Loaded live={useTocsinApi<Report>("noise?" + params)}>
-      {(report) => (
-        <>
-          <Coverage report={report} />
-          {report.alerts.count > 0 && (
-            <section class="history-panel">
-              <div class="history-head">
-                <h2>{place.params.has("receiver") ? "Most notified" : "Most alerts"}</h2>
-                <MoreRows
-                  ranking={report.alerts}
-                  noun="alert names"
-                  expand={() => setLimit(ROWS_MAX)}
-                />
-              </div>
-              <FiringChart place={place} report={report} />
-              <table class="lanes">
-                <tbody>
-                  {report.alerts.rows.map((row) => (
-                    <tr key={row.name}>
-                      <th scope="row">
-                        <NameLink place={place} name={row.name} span={span} />
-                      </th>
-                      <td>
-                        <Lane place={place} report={report} row={row} />
-                      </td>
-                    </tr>
-                  ))}
-                  <tr>
-                    <td />
-                    <td>
-                      <TimeAxis report={report} />
-                    </td>
-                  </tr>
-                </tbody>
-              </table>
-              <div class="history-legend">
-                <span>
-                  <i class="fires" /> firing
-                </span>
-                <span>
-                  <i class="sent" /> sent
-                </span>
-                <span>
-                  <i class="refused" /> failed
-                </span>
-                <span>drag to zoom</span>
-              </div>
-            </section>
-          )}
-        </>
+    <span>
+      <b data-outcome={outcome}>{outcome}</b> {destinationName(receiver)}
+      {kind && ` as ${kind}`}
+      {notifiedAt ? ` at ${formatTime(notifiedAt, true)}` : `: ${reason}`}
+      {lastSentAt && `, last at ${formatTime(lastSentAt, true)}`}
+      {failedAt && (
+        <span data-outcome="missed">
+          , failed at {formatTime(failedAt, true)} ({error})
+        </span>
       )}
-    </Loaded>
+    </span>
   );
 }
 
-interface MissedIncident {
-  beganAt: string;
-  endedAt: string;
-  outcome: "missed" | "unknown";
-  receiver: string;
-  reason: string;
-  fingerprint: string;
-  labels: Record<string, string>;
+function describeEnd({ firing, beganAt, endedAt }: Incident): string {
+  if (firing) return ", still firing";
+  if (!endedAt) return ", end unknown";
+  return ` to ${formatTime(endedAt, true)} (${formatDuration(Date.parse(endedAt) - Date.parse(beganAt))})`;
 }
 
-/* The page has incidents if it was requested with kind=missed. */
-interface EventPage {
-  events: HistoryEvent[] | MissedIncident[];
-  next?: string;
+function IncidentRow({ incident, axis }: { incident: Incident; axis: Axis }) {
+  const [isOpen, setIsOpen] = useState(false);
+  return (
+    <details onToggle={(event) => setIsOpen(event.currentTarget.open)}>
+      <summary class="incident-row">
+        <span class="incident-name">
+          <b>{incident.name}</b>
+          <small class="dim">
+            <Time at={incident.beganAt} seconds />
+            {describeEnd(incident)}
+          </small>
+        </span>
+        <Bar incident={incident} axis={axis} />
+        <span class="incident-deliveries">
+          {incident.deliveries.map((delivery) => (
+            <DeliveryLine delivery={delivery} />
+          ))}
+        </span>
+      </summary>
+      {isOpen && <Events incident={incident} />}
+    </details>
+  );
 }
+
+function Timeline({ page, period }: { page: IncidentPage; period: Axis }) {
+  const axis = axisOf(page.incidents, period);
+  const isShort = axis.to - axis.from < 600_000;
+  return (
+    <section class="history-panel timeline">
+      <div class="incident-row">
+        <h2>{countIncidents(page.total)}</h2>
+        <div class="time-axis">
+          <span>{formatTime(axis.from, isShort)}</span>
+          <span>{formatTime(axis.to, isShort)}</span>
+        </div>
+      </div>
+      {page.incidents.map((incident) => (
+        <IncidentRow
+          key={incident.fingerprint + incident.beganAt}
+          incident={incident}
+          axis={axis}
+        />
+      ))}
+    </section>
+  );
+}
+
+/* ---- The page ---- */
 
 /* The URL has the cursor of each page up to the current one, which allows going back. */
-function Pager({ place, page }: { place: Place; page: EventPage }) {
+function Pager({ place, page }: { place: Place; page: IncidentPage }) {
   const cursors = place.params.getAll("cursor");
-  const skipped = cursors.length * PAGE_EVENTS;
+  const skipped = cursors.length * PAGE_INCIDENTS;
   if (!skipped && !page.next) return null;
   return (
     <div class="tools">
-      {page.events.length > 0 && (
+      {page.incidents.length > 0 && (
         <span class="dim">
-          Showing events {skipped + 1} to {skipped + page.events.length}.
-          {page.next && " Older events exist."}
+          Showing incidents {skipped + 1} to {skipped + page.incidents.length}.
         </span>
       )}
       {skipped > 0 && (
@@ -236,106 +273,53 @@ function Pager({ place, page }: { place: Place; page: EventPage }) {
   );
 }
 
-const EventRow = ({ event, times, since }: Run) => (
-  <tr class={event.ok ? "" : "bad"}>
-    <td>
-      <Time at={event.at} seconds />
-    </td>
-    <td>{event.kind}</td>
-    <td title={event.text}>
-      <ServerText text={shortened(textOf(event))} />
-      {times > 1 && (
-        <b>
-          {" "}
-          {times} times since <Time at={since} seconds />
-        </b>
-      )}
-    </td>
-    <td class="dim">{event.host ?? event.node}</td>
-  </tr>
-);
-
-const MissedRow = ({ incident }: { incident: MissedIncident }) => (
-  <tr class={incident.outcome === "missed" ? "bad" : ""}>
-    <td>
-      <Time at={incident.beganAt} seconds />
-    </td>
-    <td>{incident.outcome}</td>
-    <td>
-      <b>
-        {Object.keys(incident.labels).length ? alertText(incident.labels) : incident.fingerprint}
-      </b>
-      <br />
-      {incident.receiver}: {shortened(incident.reason)}
-    </td>
-    <td class="dim">
-      lasted {formatDuration(Date.parse(incident.endedAt) - Date.parse(incident.beganAt))}
-    </td>
-  </tr>
-);
-
-const areMissed = (events: EventPage["events"]): events is MissedIncident[] =>
-  "outcome" in events[0];
-
-function Events({ place, span }: { place: Place; span: string }) {
-  const kind = place.params.get("kind");
-  const load = (signal: AbortSignal) => {
-    const to = Date.parse(place.params.get("to") ?? "") || now();
-    const params = apiParams(
-      place,
-      ["receiver", "from", "to", "kind", "failed", "group", "fingerprint", "cursor"],
-      { from: formatIso(to - (parseDuration(span) ?? DAY_MS)), limit: String(PAGE_EVENTS) },
-    );
-    return get<EventPage>("api/v2/tocsin/events?" + params, signal);
-  };
-  return (
-    <section class="history-panel">
-      <div class="history-head">
-        <h2>Events</h2>
-        <div class="tools">
-          {Object.entries(KINDS).map(([value, name]) => (
-            <button
-              aria-pressed={kind === value}
-              onClick={() => select(place, { kind: kind === value ? null : value })}
-            >
-              {name}
-            </button>
-          ))}
-        </div>
-      </div>
-      <Loaded live={useLive(load, place.query)}>
-        {(page) => (
-          <>
-            <Pager place={place} page={page} />
-            {page.events.length ? (
-              <table class="events">
-                <tbody>
-                  {areMissed(page.events)
-                    ? page.events.map((incident) => <MissedRow incident={incident} />)
-                    : runsOf(page.events).map((run) => <EventRow {...run} />)}
-                </tbody>
-              </table>
-            ) : (
-              <Empty title="No events match">
-                {kind === "missed" && "An incident is listed here only after it has ended. "}Choose
-                a longer period, or remove a filter.
-              </Empty>
-            )}
-            {page.next && <Pager place={place} page={page} />}
-          </>
+const OutcomeFilter = ({ place }: { place: Place }) => (
+  <span class="group" role="group" aria-label="Outcome">
+    {Object.entries(OUTCOMES).map(([title, params]) => (
+      <button
+        aria-pressed={["outcome", "failed"].every(
+          (name) => place.params.get(name) === params[name],
         )}
-      </Loaded>
-    </section>
-  );
-}
+        onClick={() => select(place, params)}
+      >
+        {title}
+      </button>
+    ))}
+  </span>
+);
 
 export default function HistoryPage({ place }: { place: Place }) {
   const span = place.params.get("span") ?? "1d";
+  const load = (signal: AbortSignal) => {
+    const params = apiParams(place, ["receiver", "to", "outcome", "fold", "failed", "cursor"], {
+      from: formatIso(periodOf(place, span).from),
+      limit: String(PAGE_INCIDENTS),
+    });
+    return get<IncidentPage>("api/v2/tocsin/history?" + params, signal);
+  };
   return (
     <>
-      <Controls place={place} span={span} />
-      {place.params.get("kind") !== "missed" && <Timeline place={place} span={span} />}
-      <Events place={place} span={span} />
+      <Controls place={place} span={span}>
+        <OutcomeFilter place={place} />
+      </Controls>
+      <Loaded live={useLive(load, place.query, REFRESH_MS)}>
+        {(page) => (
+          <>
+            <Warnings warnings={page.warnings} />
+            {page.folded > 0 && (
+              <p>
+                {countIncidents(page.folded)} ended before the first flush.{" "}
+                <a href={withParams(place, { fold: null, cursor: null })}>Show</a>
+              </p>
+            )}
+            {page.incidents.length > 0 && <Timeline page={page} period={periodOf(place, span)} />}
+            {page.incidents.length + page.folded === 0 && (
+              <Empty title="No incidents match">Choose a longer period, or remove a filter.</Empty>
+            )}
+            <Pager place={place} page={page} />
+          </>
+        )}
+      </Loaded>
     </>
   );
 }

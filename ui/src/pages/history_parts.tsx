@@ -1,12 +1,21 @@
-/* The parts that the History and Noise pages share: the report from the server, the controls that
- * select it, the statement of the period that it covers, and the plots. */
+/* The controls that the History and Noise pages share, and the report and the plots of the latter. */
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
+import { get, useLive } from "../api";
 import { filterOf, filterParams, formatFilter, fromLabels } from "../matchers";
 import { Time } from "../parts";
 import { type Place, navigate, withParams } from "../router";
 import { addStyles } from "../styles";
-import { formatDuration, formatIso, formatTime } from "../time";
+import {
+  DAY_MS,
+  formatDuration,
+  formatIso,
+  formatTime,
+  fromField,
+  now,
+  parseDuration,
+  toField,
+} from "../time";
 import { FilterBox } from "./alerts";
 import styles from "./history.page.css";
 
@@ -22,7 +31,7 @@ export interface Row {
   acks: number;
   medianAckMs: number;
   incidents: Record<"notified" | "muted" | "missed" | "unknown", number>;
-  series: { notifications: number[]; failures: number[]; firing: number[] };
+  series: { notifications: number[] };
 }
 export interface Ranking {
   count: number;
@@ -44,6 +53,9 @@ const SPANS = ["1h", "6h", "1d", "1w", "30d"];
 const SELECTION = ["filter", "receiver", "span", "from", "to"];
 export const ROWS_MAX = 200;
 
+/* The URL parameters that select the incidents that have reached nobody. */
+export const MISSED = { outcome: "missed,unknown,waiting", fold: "true" };
+
 export const formatCount = (count: number) => count.toLocaleString("en-US");
 
 /* Returns the API parameters for the page's filter and for the named parameters of its URL. */
@@ -62,7 +74,7 @@ export function selectionLink(page: string, place: Place, change: Record<string,
   );
 }
 
-/* Links an alert name to its timeline and events. */
+/* Links an alert name to its incidents. */
 export function NameLink({ place, name, span }: { place: Place; name: string; span: string }) {
   const others = filterOf(place.query).matchers.filter((matcher) => matcher.name !== "alertname");
   const filter = formatFilter([...others, ...fromLabels({ alertname: name })]);
@@ -73,17 +85,72 @@ export function NameLink({ place, name, span }: { place: Place; name: string; sp
   );
 }
 
-/* Changes the selection, which also returns to the first page of events. */
+/* Changes the selection, which also returns to the first page of incidents. */
 export const select = (place: Place, change: Record<string, string | null>) =>
   navigate(withParams(place, { ...change, cursor: null }));
 
-export function Controls({ place, span }: { place: Place; span: string }) {
+/* Returns the selected period in Unix milliseconds. */
+export function periodOf(place: Place, span: string) {
+  const to = Date.parse(place.params.get("to") ?? "") || now();
+  const from = Date.parse(place.params.get("from") ?? "") || to - (parseDuration(span) ?? DAY_MS);
+  return { from, to };
+}
+
+/* Edits one end of the period. */
+function TimeField({ place, span, name }: { place: Place; span: string; name: "from" | "to" }) {
+  return (
+    <label class="period-field">
+      <span class="dim">{name === "from" ? "From" : "To"}</span>
+      <input
+        type="datetime-local"
+        value={toField(periodOf(place, span)[name])}
+        onChange={(event) => {
+          const entered = fromField(event.currentTarget.value);
+          if (entered)
+            navigate(withParams(place, { [name]: formatIso(entered), cursor: null }), true);
+        }}
+      />
+    </label>
+  );
+}
+
+function ReceiverFilter({ place }: { place: Place }) {
+  const selected = place.params.get("receiver") ?? "";
+  const configured =
+    useLive((signal) => get<{ name: string }[]>("api/v2/receivers", signal), "receivers", 0).data ??
+    [];
+
+  // The history can have a receiver that is no longer configured.
+  const names = new Set(["", ...configured.map(({ name }) => name), selected]);
+  return (
+    <select
+      aria-label="Receiver"
+      value={selected}
+      onChange={(event) => select(place, { receiver: event.currentTarget.value })}
+    >
+      {[...names].map((name) => (
+        <option key={name} value={name}>
+          {name || "All receivers"}
+        </option>
+      ))}
+    </select>
+  );
+}
+
+export function Controls({
+  place,
+  span,
+  children,
+}: {
+  place: Place;
+  span: string;
+  children?: ComponentChildren;
+}) {
   const filter = filterOf(place.query);
-  const receiver = place.params.get("receiver");
   return (
     <>
       <div class="tabs">
-        {Object.entries({ history: "Timeline", noise: "Noise report" }).map(([page, title]) => (
+        {Object.entries({ history: "Incidents", noise: "Noise report" }).map(([page, title]) => (
           <a
             href={selectionLink(page, place)}
             aria-current={page === place.page ? "page" : undefined}
@@ -100,6 +167,7 @@ export function Controls({ place, span }: { place: Place; span: string }) {
         }
       />
       <div class="tools">
+        <ReceiverFilter place={place} />
         <span class="group" role="group" aria-label="Time range">
           {SPANS.map((option) => (
             <button
@@ -110,11 +178,9 @@ export function Controls({ place, span }: { place: Place; span: string }) {
             </button>
           ))}
         </span>
-        {receiver && (
-          <button title="Show all receivers" onClick={() => select(place, { receiver: null })}>
-            Receiver: <b>{receiver}</b> <span aria-hidden="true">×</span>
-          </button>
-        )}
+        <TimeField place={place} name="from" span={span} />
+        <TimeField place={place} name="to" span={span} />
+        {children}
       </div>
     </>
   );
@@ -165,7 +231,7 @@ export function MoreRows({
   );
 }
 
-const bucketsCount = (report: Report) => report.total.series.firing.length;
+const bucketsCount = (report: Report) => report.total.series.notifications.length;
 const bucketStart = (report: Report, index: number) =>
   Date.parse(report.seriesStart) + index * report.stepMs;
 const formatBucket = (report: Report, index: number) =>

@@ -12,6 +12,7 @@ import {
   type Row,
   Controls,
   Coverage,
+  MISSED,
   MoreRows,
   NameLink,
   Plot,
@@ -89,9 +90,9 @@ const FIRING_TIME: Column = {
 
 const formatDelay = (ms: number) => (ms < 1000 ? "< 1s" : formatOptional(ms));
 
-function Outcomes({ place, report }: { place: Place; report: Report }) {
+function Outcomes({ place, span, report }: { place: Place; span: string; report: Report }) {
   const { notified, muted, missed, unknown } = report.total.incidents;
-  const missedLink = selectionLink("history", place, { kind: "missed" });
+  const missedLink = selectionLink("history", place, { ...MISSED, span });
   return (
     <ul class="noise-totals">
       <li class="history-panel">
@@ -280,7 +281,7 @@ export default function NoisePage({ place }: { place: Place }) {
         {(report) => (
           <>
             <Coverage report={report} />
-            <Outcomes place={place} report={report} />
+            <Outcomes place={place} span={span} report={report} />
             {report.total.notifications ? (
               <Chart place={place} report={report} />
             ) : (

@@ -2,6 +2,7 @@
  * cause a notification. */
 import { useTocsinApi } from "../api";
 import { filterOf, filterParams, formatFilter } from "../matchers";
+import { alertText } from "../naming";
 import { Empty, LabelList, Loaded, ServerText } from "../parts";
 import { type Place, navigate, labelsLink, withParams } from "../router";
 import type { Labels, Matcher } from "../types";
@@ -12,12 +13,26 @@ interface Step {
   ok: boolean | null;
   text: string;
   route?: number;
+  beganAt?: string;
 }
 interface Why {
   summary: string;
   labels: Labels;
   steps: Step[];
+  warnings?: string[];
 }
+
+/* Returns the link that explains the incident of an alert with this start. */
+export const incidentWhyLink = (labels: Labels, beganAt: string) =>
+  `${labelsLink("why", labels)}&time=${encodeURIComponent(beganAt)}`;
+
+/* States what the history lacks. */
+export const Warnings = ({ warnings = [] }: { warnings?: string[] }) =>
+  warnings.length ? (
+    <p class="warn">
+      <ServerText text={warnings.join(" ")} />
+    </p>
+  ) : null;
 
 /* Makes a route key readable by removing the root route's empty matcher list, with which every
  * key begins. */
@@ -37,10 +52,18 @@ export function WhyPage({ place }: { place: Place }) {
       <FilterBox
         matchers={filter.matchers}
         rest={filter.rest}
-        setMatchers={(matchers) => navigate(withParams(place, { filter: formatFilter(matchers) }))}
+        setMatchers={(matchers) =>
+          navigate(
+            withParams(place, { filter: formatFilter(matchers), fingerprint: null, time: null }),
+          )
+        }
       />
       {filter.matchers.length ? (
-        <Explanations matchers={filter.matchers} />
+        <Explanations
+          matchers={filter.matchers}
+          fingerprint={place.params.get("fingerprint")}
+          time={place.params.get("time")}
+        />
       ) : (
         <Empty>Enter an alert's labels. The alert does not have to exist.</Empty>
       )}
@@ -50,23 +73,25 @@ export function WhyPage({ place }: { place: Place }) {
 
 export function Explanations({
   matchers,
-  fingerprintParam,
+  fingerprint,
+  time,
 }: {
   matchers: Matcher[];
-  fingerprintParam?: string;
+  fingerprint: string | null;
+  time?: string | null;
 }) {
+  const params = filterParams(matchers);
+  if (fingerprint) params.set("fingerprint", fingerprint);
+  if (time) params.set("time", time);
   return (
-    <Loaded
-      live={useTocsinApi<Why[]>(
-        "why?" + filterParams(matchers) + (fingerprintParam ? "&" + fingerprintParam : ""),
-      )}
-    >
+    <Loaded live={useTocsinApi<Why[]>("why?" + params)}>
       {(all) =>
         all.map((explanation) => (
           <article class="card">
-            <h2>
+            <h2>{alertText(explanation.labels)}</h2>
+            <p>
               <ServerText text={explanation.summary} />
-            </h2>
+            </p>
             <LabelList labels={explanation.labels} />
             <ol class="steps">
               {explanation.steps.map((step) => (
@@ -78,6 +103,12 @@ export function Explanations({
                       <>
                         {" "}
                         · <a href={"config?route=" + step.route}>in the configuration</a>
+                      </>
+                    )}
+                    {step.beganAt && (
+                      <>
+                        {" "}
+                        · <a href={incidentWhyLink(explanation.labels, step.beganAt)}>explain</a>
                       </>
                     )}
                     {step.step === "rule" && (
@@ -95,8 +126,9 @@ export function Explanations({
                 </li>
               ))}
             </ol>
+            <Warnings warnings={explanation.warnings} />
             <p>
-              <a href={labelsLink("history", explanation.labels)}>Alert history</a> ·{" "}
+              <a href={labelsLink("history", explanation.labels) + "&span=30d"}>Alert history</a> ·{" "}
               <a href={labelsLink("routes", explanation.labels)}>Routing tree</a>
             </p>
           </article>
