@@ -38,8 +38,13 @@ async function fetchWithTimeout(
   const timer = hasNoTimeout ? 0 : setTimeout(stop, TIMEOUT_MS);
   options.signal?.addEventListener("abort", stop);
   try {
-    // With this header, a login proxy responds with status 401 instead of its sign-in page.
-    const headers = { Accept: "application/json", ...options.headers };
+    const headers = {
+      // With this header, a login proxy responds with status 401 instead of its sign-in page.
+      Accept: "application/json",
+      // This one shows that the request is not cross-site, even if a proxy replaces Host.
+      "X-Requested-With": "fetch",
+      ...options.headers,
+    };
     const response = await fetch(path, { ...options, headers, signal: abort.signal });
     setServerTime(Date.parse(response.headers.get("Date") ?? ""));
     return response;

@@ -372,6 +372,15 @@ static bool is_addressed_to(const struct http_request *req, struct str authority
     return false;
 }
 
+/* Returns whether a script has set X-Requested-With. A page of another origin can do that only
+ * after a CORS preflight, which succeeds only where the origin may write anyway. The value matters,
+ * because Android's WebView adds this header to every request, with the name of the app. */
+static bool has_script_header(const struct http_request *req)
+{
+    const struct str value = http_request_header(req, STR("X-Requested-With"));
+    return str_eq(value, STR("fetch")) || str_eq(value, STR("XMLHttpRequest"));
+}
+
 /* Browsers send Sec-Fetch-Site only to HTTPS and loopback addresses. Elsewhere, Origin is compared
  * with the host. A request with neither header does not come from a browser. Sources: "Fetch
  * Metadata Request Headers" (W3C) and RFC 6454. */
@@ -385,7 +394,7 @@ bool access_is_cross_site(const struct access *access, const struct http_request
         return false;
     if (site.n)
         return !str_eq(site, STR("same-origin")) && !str_eq(site, STR("none"));
-    if (origin.n == 0)
+    if (origin.n == 0 || has_script_header(req))
         return false;
 
     const size_t separator = str_find(origin, STR("://"));

@@ -92,7 +92,7 @@ static void cross_site_is_detected_by_fetch_metadata_or_by_origin(void **state)
 }
 
 /* The request has "Host: here" and one proxy header, `name: value`. Origin must match the host
- * and port that the first proxy saw. */
+ * and port that the first proxy saw, unless only a script can have set the header. */
 static void origin_is_compared_with_the_host_before_a_proxy(void **state)
 {
     (void)state;
@@ -129,6 +129,14 @@ static void origin_is_compared_with_the_host_before_a_proxy(void **state)
           .value = "for=other;host=front",
           .is_cross_site = true },
         { .origin = "http://", .name = "Forwarded", .value = "host", .is_cross_site = true },
+        { .origin = "http://front",
+          .name = "X-Requested-With",
+          .value = "fetch",
+          .is_cross_site = false },
+        { .origin = "http://other",
+          .name = "X-Requested-With",
+          .value = "com.example.app",
+          .is_cross_site = true },
     };
 
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
