@@ -54,6 +54,14 @@ static bool names_exporter(struct labels labels, struct str value)
            str_contains(value, labels_get(labels, STR("job")));
 }
 
+/* Returns true if the label `pod` comes from the scrape. Only the metrics about a pod have its
+ * uid. */
+static bool has_exporter_pod(struct labels labels)
+{
+    return names_exporter(labels, labels_get(labels, STR("pod"))) &&
+           !labels_has(labels, STR("uid"));
+}
+
 /* Returns true for an instance such as 10.0.0.7:9100 or [fd00::7]:9100. */
 static bool is_address(struct label label)
 {
@@ -67,9 +75,7 @@ static bool describes_scrape(struct labels labels, struct label label, size_t ob
 {
     const bool is_kube_state = job_contains(labels, "kube-state-metrics");
     const struct str pod = labels_get(labels, STR("pod"));
-
-    /* Only the metrics about a pod have its uid. */
-    const bool is_exporter_pod = names_exporter(labels, pod) && !labels_has(labels, STR("uid"));
+    const bool is_exporter_pod = has_exporter_pod(labels);
     if (str_eq(label.name, STR("pod")))
         return is_exporter_pod;
     if (str_eq(label.name, STR("container")))
@@ -171,4 +177,47 @@ struct str naming_alert_text(struct arena *arena, struct labels labels)
         separator = "/";
     }
     return arena_str_take(arena, &text);
+}
+
+/* Returns true if an alert from kube-state-metrics names an object other than the exporter. */
+static bool names_kubernetes_object(struct labels labels)
+{
+    static const char *const kinds[] = {
+        "cronjob",
+        "daemonset",
+        "deployment",
+        "exported_pod",
+        "horizontalpodautoscaler",
+        "job_name",
+        "node",
+        "persistentvolume",
+        "persistentvolumeclaim",
+        "pod",
+        "poddisruptionbudget",
+        "replicaset",
+        "resourcequota",
+        "statefulset",
+        NULL,
+    };
+    for (size_t i = 0; i < labels.n; i++)
+        if (str_is_one_of(labels.v[i].name, kinds) && !names_exporter(labels, labels.v[i].value))
+            return true;
+    return false;
+}
+
+bool naming_is_transient_label(struct labels labels, struct str name)
+{
+    const struct label label = { name, labels_get(labels, name) };
+    const bool names_object =
+        job_contains(labels, "kube-state-metrics") && names_kubernetes_object(labels);
+    const bool names_host =
+        job_contains(labels, "node-exporter") && labels_has(labels, STR("instance"));
+    if (str_eq(name, STR("pod")))
+        return has_exporter_pod(labels) && (names_object || names_host);
+
+    /* The address of a static target may be all that distinguishes two clusters. */
+    const bool is_discovered = has_exporter_pod(labels) || labels_has(labels, STR("endpoint")) ||
+                               names_exporter(labels, labels_get(labels, STR("service")));
+    return names_object && label.value.n > 0 && is_address(label) &&
+           (is_discovered || labels_has(labels, STR("cluster")));
 }

@@ -28,4 +28,8 @@ struct str naming_alert_text(struct arena *arena, struct labels labels);
  * naming_rank_labels() for the alert. */
 bool naming_shows_label(const struct ranked_labels *ranked, struct str name);
 
+/* Returns true if the label changes when the pod of an exporter is replaced, and the other labels
+ * of the sorted set identify the affected object without it. Returns false in case of doubt. */
+bool naming_is_transient_label(struct labels labels, struct str name);
+
 #endif

@@ -4,6 +4,8 @@ tocsinctl says what each alert affects. Each proposal is judged by storing it.""
 import itertools
 import random
 
+import pytest
+
 from example_lib import *
 
 CONFIG = "route: {receiver: r, group_by: [team], group_wait: 1h}\nreceivers: [{name: r}]\n"
@@ -45,6 +47,52 @@ def test_random_selection_is_muted_exactly():
         proposal = propose(server, "alerts=" + ",".join(selected))
         assert muted_by(server, proposal) == selected
         assert (proposal["count"], proposal["others"]) == (count, 0)
+
+
+NEW_ADDRESS = {"instance": "10.244.9.9:8080"}
+NEW_EXPORTER = NEW_ADDRESS | {"pod": "kps-kube-state-metrics-new"}
+DEPLOYMENT = example.kube_state("shop", deployment="cart", cluster="eu")
+STATIC_TARGET = {"job": "kube-state-metrics", "instance": "10.1.0.1:30080", "deployment": "cart"}
+
+
+@pytest.mark.parametrize(
+    "labels, same_object, other_objects",
+    [
+        (DEPLOYMENT, NEW_EXPORTER, [{"cluster": "us"}, {"deployment": "pay"}, {"namespace": "x"}]),
+        (example.kube_pod("shop", "cart", 1), NEW_ADDRESS, [{"pod": "cart-2"}, {"container": "x"}]),
+        (example.disk(1, "/var"), {"pod": "kps-node-exporter-new"}, [NEW_ADDRESS]),
+        (example.kube_state(), {}, [NEW_EXPORTER]),
+        (STATIC_TARGET, {}, [NEW_ADDRESS]),
+        (
+            {"job": "cart", "pod": "cart-1", "instance": "10.1.0.3:80"},
+            {},
+            [NEW_ADDRESS, {"pod": "cart-2"}],
+        ),
+    ],
+)
+def test_silence_outlasts_the_exporter_but_others_page(labels, same_object, other_objects):
+    sink = Sink()
+    server = Server(
+        "route: {receiver: r, group_by: ['...'], group_wait: 0s}\n"
+        f"receivers: [{{name: r, webhook_configs: [{{url: '{sink.url}'}}]}}]"
+    )
+    post_alerts(server.port, alert("Broken", labels))
+    (matchers,) = propose(server, "alerts=" + fingerprints(server)[0])["matchers"]
+    post_silence(server.port, silence({}) | {"matchers": matchers})
+
+    post_alerts(server.port, alert("Broken", labels | same_object))
+    assert fingerprints(server, "silenced=false") == []
+    for change in other_objects:
+        other = alert("Broken", labels | same_object | change)
+        post_alerts(server.port, other)
+        wait_for(str(change), lambda: other["labels"] in [b["commonLabels"] for b in sink.bodies()])
+
+
+def test_exporter_label_stays_if_it_excludes_a_current_alert():
+    server = Server(CONFIG)
+    post_alerts(server.port, alert("A", DEPLOYMENT), alert("A", DEPLOYMENT | NEW_EXPORTER))
+    selected = fingerprints(server)[:1]
+    assert muted_by(server, propose(server, "alerts=" + selected[0])) == selected
 
 
 def test_storm_takes_one_small_silence():

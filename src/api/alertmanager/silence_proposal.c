@@ -8,11 +8,15 @@
  * - The alert combines the values of several selected alerts. The selection is then divided at one
  *   of these values, and each part is covered in the same way.
  *
+ * A label that changes with the pod of an exporter counts as a further label, so that the silence
+ * outlasts that pod.
+ *
  * Two limits keep the result usable in a storm, and the response reports what they let through. A
  * label with very many values gets a matcher only if that excludes a current alert, and the number
  * of silences is bounded. */
 #include "api/alertmanager/silence_proposal_int.h"
 
+#include "alert/naming.h"
 #include "api/alertmanager/silence_scope.h"
 #include "base/map.h"
 #include "base/num.h"
@@ -163,6 +167,18 @@ static bool exclude_others(const struct proposal *proposal, struct draft *draft,
     return values.n <= rejected.n;
 }
 
+/* Returns true if the label is transient in all the alerts, and no policy requires it. */
+static bool is_transient(const struct proposal *proposal, struct rows rows, struct str name)
+{
+    struct arena *scratch = &proposal->listing->scratch;
+    for (size_t i = 0; i < rows.n; i++) {
+        arena_reset(scratch);
+        if (!naming_is_transient_label(alert_labels(alert_at(proposal, rows.v[i]), scratch), name))
+            return false;
+    }
+    return !map_get(&proposal->exact, name);
+}
+
 /* Adds all matchers, and returns those of `names` whose values they do not list. */
 static struct str_list add_matchers(const struct proposal *proposal, struct draft *draft,
                                     struct str_list names)
@@ -171,6 +187,8 @@ static struct str_list add_matchers(const struct proposal *proposal, struct draf
     struct str *large = arena_alloc_array(arena, names.n, sizeof *large);
     size_t large_count = 0, unlisted_count = 0;
     for (size_t i = 0; i < names.n && !is_cancelled(proposal); i++) {
+        if (is_transient(proposal, draft->selected, names.v[i]))
+            continue;
         const struct str_list values =
             values_of(proposal, draft->selected, names.v[i], proposal->values);
         if (is_listable(names.v[i], values)) {
@@ -184,7 +202,7 @@ static struct str_list add_matchers(const struct proposal *proposal, struct draf
         if (!exclude_others(proposal, draft, large[i]))
             large[unlisted_count++] = large[i];
 
-    /* By now, only a label that no selected alert has can exclude anything. */
+    /* By now, only a transient label or one that no selected alert has can exclude anything. */
     const struct str_list further = names_of(proposal, draft->others);
     for (size_t i = 0; i < further.n && draft->others.n > 0 && !is_cancelled(proposal); i++)
         exclude_others(proposal, draft, further.v[i]);

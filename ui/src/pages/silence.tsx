@@ -436,6 +436,42 @@ export function SilenceForm({
         verb={during ? "Matches" : "Mutes"}
       />
       <fieldset>
+        <legend>Duration</legend>
+        {(during ? RECURRING_DURATIONS : DURATIONS).map((preset) => (
+          <button
+            type="button"
+            aria-pressed={preset === duration}
+            onClick={() => setDuration(preset)}
+          >
+            {preset}
+          </button>
+        ))}
+        <input
+          aria-label="Duration"
+          size={6}
+          value={duration}
+          aria-invalid={durationMs === null}
+          onInput={(e) => setDuration(e.currentTarget.value)}
+        />
+        {durationMs !== null && <span class="dim">until {formatTime(end())}</span>}
+        {existing?.status.state !== "active" &&
+          (startTime ? (
+            <label>
+              from{" "}
+              <input
+                type="datetime-local"
+                required
+                defaultValue={toField(startTime)}
+                onInput={(e) => setStartTime(fromField(e.currentTarget.value) || startTime)}
+              />
+            </label>
+          ) : (
+            <button type="button" onClick={() => setStartTime(now() + HOUR_MS)}>
+              Start later
+            </button>
+          ))}
+      </fieldset>
+      <fieldset>
         <legend>Matchers{selection && <span class="dim"> · clear one to mute more</span>}</legend>
         <MatcherChoices sets={offered} removed={removed} setRemoved={setRemoved} />
         {distinct(sets.flat(), formatMatcher)
@@ -485,42 +521,6 @@ export function SilenceForm({
         </select>
         <IntervalState interval={intervals.find(({ name }) => name === during)} end={end()} />
       </fieldset>
-      <fieldset>
-        <legend>Duration</legend>
-        {(during ? RECURRING_DURATIONS : DURATIONS).map((preset) => (
-          <button
-            type="button"
-            aria-pressed={preset === duration}
-            onClick={() => setDuration(preset)}
-          >
-            {preset}
-          </button>
-        ))}
-        <input
-          aria-label="Duration"
-          size={6}
-          value={duration}
-          aria-invalid={durationMs === null}
-          onInput={(e) => setDuration(e.currentTarget.value)}
-        />
-        {durationMs !== null && <span class="dim">until {formatTime(end())}</span>}
-        {existing?.status.state !== "active" &&
-          (startTime ? (
-            <label>
-              from{" "}
-              <input
-                type="datetime-local"
-                required
-                defaultValue={toField(startTime)}
-                onInput={(e) => setStartTime(fromField(e.currentTarget.value) || startTime)}
-              />
-            </label>
-          ) : (
-            <button type="button" onClick={() => setStartTime(now() + HOUR_MS)}>
-              Start later
-            </button>
-          ))}
-      </fieldset>
       <label class="field">
         Creator{" "}
         <input
@@ -543,6 +543,7 @@ export function SilenceForm({
         <button class="primary" disabled={sets.some((set) => !set.length) || !isPermitted}>
           {existing && existing.status.state !== "expired" ? "Save" : "Silence"}
         </button>
+        {durationMs !== null && <span>for {duration}</span>}
         <Copy
           text={sets
             .map((set) => commandOf(withInterval(set, during), duration, comment, startTime))
