@@ -279,6 +279,15 @@ paths:
                   status: {type: string, enum: [ready, settling, disabled]}
                   replicas: {type: array, items: {$ref: "#/components/schemas/Replica"}}
                   consistent: {type: boolean, description: True if no replica has a problem.}
+                  v1Clients:
+                    type: array
+                    description: The last eight clients that posted to API v1 of this replica. Absent if there is none.
+                    items:
+                      type: object
+                      required: [client, at]
+                      properties:
+                        client: {type: string}
+                        at: {type: string, format: date-time}
                   components:
                     type: array
                     description: The last attempt of each component of this replica to load its configuration.

@@ -12,6 +12,7 @@
 #ifndef TOCSIN_API_API_H
 #define TOCSIN_API_API_H
 
+#include "api/alertmanager/v1_clients.h"
 #include "api/backend.h"
 #include "api/error.h"
 #include "base/json/writer.h"
@@ -156,6 +157,7 @@ struct api {
     void (*write_shadow_report)(void *arg, wall_ms since, struct json_writer *writer);
 
     struct api_stats stats;
+    struct v1_clients v1_clients;
     atomic_int backups_running;
 };
 

@@ -480,6 +480,7 @@ void app_prepare_web(struct app *app)
     app->api.admin_enabled = app->options.web.enable_admin_api;
     app->api.ack_max_age_ms = app->options.alerting.ack_max_age_ms;
     app->api.route_labels = alertmanager_route_labels;
+    mutex_init(&app->api.v1_clients.lock);
     app->api.send_test = send_test;
     if (options_is_shadow(&app->options))
         app->api.write_shadow_report = write_shadow_report;

@@ -732,7 +732,15 @@ def test_replica_that_never_joined_its_peers_is_reported():
     )
     wait_for(
         "the unreached peer to be reported",
-        lambda: list(replicas(server.port).values()) == [["has never reached 1 of its peers"]],
+        lambda: (
+            list(replicas(server.port).values())
+            == [
+                [
+                    "has never reached 1 of its peers"
+                    "; check --cluster.peer and their --cluster.advertise-address"
+                ]
+            ]
+        ),
     )
 
 

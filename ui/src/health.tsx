@@ -19,7 +19,8 @@ export const replicaName = (replica: Replica) =>
 export const useCluster = (session: Session | undefined) =>
   useTocsinApi<Cluster>(session?.alerts ? "cluster" : null, 5_000);
 
-/* Names a replica that has a problem, or reports that there is none. */
+/* Names a replica that has a problem, or reports that there is none. The advice after a semicolon
+ * is left to the Status page. */
 export function ClusterIndicator({ cluster: { data, error } }: { cluster: Live<Cluster> }) {
   /* A new silence takes a moment to replicate, so a difference in silences is reported only if
    * two consecutive responses show it. */
@@ -46,7 +47,8 @@ export function ClusterIndicator({ cluster: { data, error } }: { cluster: Live<C
     );
   return unhealthy.length ? (
     <a class="pill trouble" href="#/status">
-      <span aria-hidden="true">✖</span> {replicaName(unhealthy[0])} {unhealthy[0].problems[0]}
+      <span aria-hidden="true">✖</span> {replicaName(unhealthy[0])}{" "}
+      {unhealthy[0].problems[0].split(";")[0]}
       {unhealthy.length > 1 && `, ${unhealthy.length - 1} more`}
     </a>
   ) : (

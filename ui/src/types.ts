@@ -161,6 +161,7 @@ export interface Cluster {
   consistent: boolean;
   replicas: Replica[];
   components: { name: string; ok: boolean; at: string }[]; // last configuration loads
+  v1Clients?: { client: string; at: string }[];
 }
 
 export interface HistoryEvent {

@@ -110,8 +110,12 @@ static struct str unreached_peers_problem(const struct api_op *op)
     for (size_t i = 0; i < op->nodes_count && failed; i++)
         if (!op->nodes[i].up)
             failed--;
-    return failed ? arena_printf(op->arena, "has never reached %zu of its peers", failed)
-                  : STR_EMPTY;
+    if (failed == 0)
+        return STR_EMPTY;
+    return arena_printf(op->arena,
+                        "has never reached %zu of its peers; check --cluster.peer and their "
+                        "--cluster.advertise-address",
+                        failed);
 }
 
 /* Returns the membership entry of a replica, or NULL if it is not a member. */
@@ -124,8 +128,9 @@ static const struct api_peer *find_peer(const struct api_op *op, const struct ap
 }
 
 /* Reports a tocsin peer that gets no alerts although sharing is on. Within a shard, a different
- * configuration file is already reported, and only for the outlier, so the template files remain as
- * the cause. Between shards, this is the only comparison of the configurations. */
+ * configuration file is already reported, and only for the outlier, so the template files and the
+ * variables of --config.expand-env remain as the cause. Between shards, this is the only comparison
+ * of the configurations. */
 static struct str sharing_problem(const struct api_op *op, const struct api_node *node)
 {
     const struct api_peer *peer = find_peer(op, node);
@@ -140,7 +145,8 @@ static struct str sharing_problem(const struct api_op *op, const struct api_node
     for (size_t i = 0; i < op->nodes_count; i++) {
         const struct api_node *local = &op->nodes[i];
         if (local->self && local->config == node->config)
-            return STR("has other template files than this replica, so they share no alerts");
+            return STR(
+                "has other template files or variables than this replica, so they share no alerts");
         if (local->self && local->shard != node->shard)
             return STR(
                 "has other notification settings than this replica, so they share no alerts");
@@ -311,6 +317,7 @@ static void on_nodes(struct api_op *op)
     }
     jw_array_end(&w);
     jw_kv_bool(&w, STR("consistent"), consistent);
+    v1_clients_write(&call->api->v1_clients, &w);
     if (call->api->load_status) {
         jw_key_array(&w, STR("components"));
         for (enum load_part part = 0; part < LOAD_PARTS; part++)

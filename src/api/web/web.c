@@ -16,6 +16,7 @@
 
 #include "api/prometheus/v1.h"
 #include "api/web/web_ui.h"
+#include "base/log.h"
 #include "base/metric_global.h"
 #include "base/url/url.h"
 #include "io/http/compress.h"
@@ -26,6 +27,8 @@
 
 /* The metrics process serves its own metrics here, outside the route prefix. */
 #define OWN_METRICS_PATH "/tocsin-internal/metrics"
+
+#define LOGGED_AGENT_BYTES_MAX 100
 
 static struct counter denied, cross_site;
 METRIC_GLOBAL(COUNTER, denied, "tocsin_http_server_denied_total",
@@ -467,6 +470,15 @@ static void handle_not_found(struct api_call *call)
 
 static void handle_v1_gone(struct api_call *call)
 {
+    const struct http_request *req = call->req;
+    const struct str agent = http_request_header(req, STR("User-Agent"));
+    log_warn("Rejected a request to the removed API v1; configure the client for API v2",
+             LOG_STR("method", req->method), LOG_CSTR("path", call->route.route->pattern),
+             LOG_STR("client", req->peer),
+             LOG_STR("user_agent", str_sub(agent, 0, LOGGED_AGENT_BYTES_MAX)));
+    if (call->api && str_eq(req->method, STR("POST")))
+        v1_clients_add(&call->api->v1_clients, req, call->now);
+
     respond(call, 410, STR("application/json"),
             STR("{\"status\":\"deprecated\",\"error\":\"The Alertmanager v1 API was deprecated in "
                 "version 0.16.0 and "
@@ -481,6 +493,7 @@ enum {
     ALERTMANAGER_ONLY = 2, /* Only without the Prometheus component. */
     LIFECYCLE = 4,         /* Requires the Prometheus component or --web.enable-lifecycle. */
     EARLY = 8,             /* Also served while the storage is opening. */
+    ALERTMANAGER = 16,     /* Requires the Alertmanager component. */
 };
 static const struct api_route routes[] = {
     { { "GET,HEAD", "/" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
@@ -518,13 +531,9 @@ static const struct api_route routes[] = {
     { { "GET", "/api/v1/status" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
     { { "GET", "/api/v1/receivers" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
     { { "GET", "/api/v1/alerts" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
-    { { "POST", "/api/v1/alerts" }, handle_v1_gone, ACCESS_SEND, CLASS_WRITE, ALERTMANAGER_ONLY },
+    { { "POST", "/api/v1/alerts" }, handle_v1_gone, ACCESS_SEND, CLASS_WRITE, ALERTMANAGER },
     { { "GET", "/api/v1/silences" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
-    { { "POST", "/api/v1/silences" },
-      handle_v1_gone,
-      ACCESS_SILENCE,
-      CLASS_WRITE,
-      ALERTMANAGER_ONLY },
+    { { "POST", "/api/v1/silences" }, handle_v1_gone, ACCESS_SILENCE, CLASS_WRITE, ALERTMANAGER },
     { { "GET", "/api/v1/silence/:id" },
       handle_v1_gone,
       ACCESS_READ,
@@ -542,6 +551,8 @@ static bool route_is_enabled(const struct web *web, bool early, unsigned flags)
     if (early)
         return (flags & EARLY) != 0;
     if ((flags & PROMETHEUS) && !web->v1)
+        return false;
+    if ((flags & ALERTMANAGER) && !web->api)
         return false;
     if ((flags & ALERTMANAGER_ONLY) && web->v1)
         return false;
@@ -644,6 +655,12 @@ static void handle_v2(struct web_call *request, struct str path)
 
 static void handle_v1(struct web_call *request, struct str path)
 {
+    /* In combined mode, an old sender must still get the removal notice of Alertmanager's API. */
+    enum http_route_result ignored;
+    if (str_eq(request->call.req->method, STR("POST")) &&
+        dispatch_route(request, path, /*early=*/false, &ignored))
+        return;
+
     request->v1_path = path;
     if (forward(request))
         return;

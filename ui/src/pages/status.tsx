@@ -67,6 +67,12 @@ function Replicas() {
                 </tbody>
               </table>
             </div>
+            {cluster.v1Clients?.map(({ client, at }) => (
+              <p class="trouble">
+                This replica rejected a post to the removed API v1 from <b>{client}</b>,{" "}
+                <Time at={at} />. Configure that client for API v2.
+              </p>
+            ))}
             {cluster.components.map(({ name, ok, at }) => (
               <p class={ok ? "dim" : "trouble"}>
                 {name} configuration {ok ? "loaded" : "rejected"} <Time at={at} />

@@ -1,0 +1,39 @@
+"""Tests that two failures are visible which the sender would not notice."""
+
+import pytest
+
+from harness import TOCSINCTL, Server, alert, call, get_json, run, wait_for
+from http_lib import HttpHandler, HttpServer
+
+CONFIG = "route: {receiver: r}\nreceivers: [{name: r, webhook_configs: [{url: '%s'}]}]\n"
+
+
+@pytest.mark.parametrize("is_combined", [False, True])
+def test_post_to_api_v1_is_logged_and_listed(tmp_path, is_combined):
+    server = Server(
+        CONFIG % "http://127.0.0.1:1/", extra=[f"--storage.tsdb.path={tmp_path}"] * is_combined
+    )
+    for number in [*range(10), 5]:
+        headers = {"User-Agent": f"cron{number}"}
+        assert call(server.port, "POST", "/api/v1/alerts", [alert("A")], headers).status == 410
+    wait_for("the log", lambda: "path=/api/v1/alerts client=127.0.0.1:" in server.output())
+    clients = [c["client"] for c in get_json(server.port, "/api/v2/tocsin/cluster")["v1Clients"]]
+    assert clients == [f"127.0.0.1 cron{number}" for number in (5, 9, 8, 7, 6, 4, 3, 2)]
+    assert call(server.port, "GET", "/api/v1/alerts").status == (200 if is_combined else 410)
+
+
+@pytest.mark.parametrize("status, code", [(302, 1), (307, 0)])
+def test_receiver_test_fails_if_a_redirect_drops_the_body(tmp_path, status, code):
+    class Handler(HttpHandler):
+        def do_POST(self):
+            self.read_body()
+            self.respond(200 if self.path == "/next" else status, Location="/next")
+
+        do_GET = do_POST
+
+    with HttpServer(Handler) as receiver:
+        (tmp_path / "a.yml").write_text(CONFIG % receiver.url)
+        result = run(
+            [TOCSINCTL, "receiver", "test", "r", "--config.file=a.yml", "--send"], cwd=tmp_path
+        )
+    assert result.returncode == code and ("login page" in result.stdout) == bool(code)
