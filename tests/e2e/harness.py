@@ -55,7 +55,13 @@ CASES = os.path.abspath(
 # ./dev unpacks Debian's Alertmanager, Prometheus and node exporter here. They take precedence over PATH.
 PEERS = os.path.join(ROOT, "build", "peers")
 os.environ["PATH"] = os.pathsep.join(
-    [os.path.join(PEERS, "bin"), os.environ["PATH"], "/usr/sbin", "/sbin"]
+    [
+        os.path.join(PEERS, "bin"),
+        os.environ["PATH"],
+        os.path.join(PEERS, "root/usr/sbin"),
+        "/usr/sbin",
+        "/sbin",
+    ]
 )
 os.environ["PATH"] += os.pathsep + os.path.join(ROOT, "build", "ntfy", "bin")
 

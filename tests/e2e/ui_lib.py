@@ -131,7 +131,7 @@ class LoginProxy:
 
 
 class Browser:
-    def __init__(self):
+    def __init__(self, *arguments):
         options = webdriver.ChromeOptions()
         options.binary_location = require_program("chromium")
         for a in (
@@ -145,6 +145,7 @@ class Browser:
             "--disable-component-update",
             "--no-first-run",
             f"--user-data-dir={scratch()}",
+            *arguments,
         ):
             options.add_argument(a)
         options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})

@@ -34,6 +34,7 @@ import {
   knownCount,
 } from "./incident";
 import { SilenceDialog } from "./silence";
+import { type IsLocal, SourceLink, useIsLocal } from "./source";
 
 const MEMBERS_PAGE = 50;
 
@@ -79,6 +80,10 @@ export default function NotificationPage({ place, session }: { place: Place; ses
   const live = useTocsinApi<Incident>(
     isComplete ? `incident?${selection}&limit=${MEMBERS_PAGE}` : null,
   );
+  const isLocal = useIsLocal(
+    live.data?.members.flatMap((member) => member.alert ?? []) ?? [],
+    session,
+  );
   const setForm = (form: string | null) => navigate(withParams(place, { form }), true);
   const notified = selection.get("alerts")?.split(",");
   const listLink = (incident?: Incident) => {
@@ -122,6 +127,7 @@ export default function NotificationPage({ place, session }: { place: Place; ses
             key={member.fingerprint}
             member={member}
             acks={incident.acks}
+            isLocal={isLocal}
             isNew={notified?.includes(member.fingerprint) === false}
           />
         ))}
@@ -199,7 +205,17 @@ function AckForm({
   );
 }
 
-function MemberCard({ member, acks, isNew }: { member: Member; acks: Acks; isNew: boolean }) {
+function MemberCard({
+  member,
+  acks,
+  isLocal,
+  isNew,
+}: {
+  member: Member;
+  acks: Acks;
+  isLocal: IsLocal;
+  isNew: boolean;
+}) {
   const annotations = member.alert?.annotations ?? {};
   return (
     <article class={member.state === "active" ? "card member" : "card member handled"}>
@@ -213,6 +229,7 @@ function MemberCard({ member, acks, isNew }: { member: Member; acks: Acks; isNew
         </span>
         {isNew && <span class="count">not in the message</span>}
         <AnnotationLinks annotations={annotations} />
+        {member.alert && <SourceLink alert={member.alert} isLocal={isLocal} />}
       </p>
       {textsOf(annotations).map((text) => (
         <div class="description">
