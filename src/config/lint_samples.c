@@ -11,6 +11,8 @@
 
 #include "dispatch/notify/render_data.h"
 
+enum { SEPARATED_PARTS = 8, SEPARATOR_BYTES_MAX = 8, SEPARATED_BYTES_MAX = 4096 };
+
 #define LITERALS_MAX          64
 #define STEPS_MAX             (4 * 1000 * 1000) /* For all renderings of one template together. */
 #define LARGE_GROUP_STEPS_MAX (200 * 1000)
@@ -133,6 +135,23 @@ static bool check_literals(struct sampler *sampler, const struct group *group, s
     return true;
 }
 
+/* Returns true if the template renders with a value that each of its literals divides into many
+ * parts. A template that indexes the result of splitList needs such a value. */
+static bool renders_with_separators(struct sampler *sampler, const struct group *group)
+{
+    const struct str_list literals = sampler->template->literals;
+    struct buf value = { 0 };
+    for (size_t part = 0; part < SEPARATED_PARTS; part++)
+        for (size_t i = 0; i < literals.n && value.n < SEPARATED_BYTES_MAX; i++)
+            if (literals.v[i].n <= SEPARATOR_BYTES_MAX)
+                buf_printf(&value, "1%.*s", STR_ARG(literals.v[i]));
+
+    const bool ok =
+        value.n > 0 && render_sample(sampler, group, buf_view(&value), &(struct err){ 0 });
+    buf_deinit(&value);
+    return ok;
+}
+
 static bool check_group(struct sampler *sampler, const struct group *group, struct err *err)
 {
     char digits[LONG_VALUE_BYTES];
@@ -143,7 +162,7 @@ static bool check_group(struct sampler *sampler, const struct group *group, stru
     if (!check_value(sampler, group, str_of(digits, sizeof digits), &long_error))
         return err_copy(err, &long_error);
     if (!render_sample(sampler, group, STR("1"), err) &&
-        str_eq(err_text(err), err_text(&long_error)))
+        str_eq(err_text(err), err_text(&long_error)) && !renders_with_separators(sampler, group))
         return false;
 
     return check_literals(sampler, group, err) && check_value(sampler, group, STR_EMPTY, err);

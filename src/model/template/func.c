@@ -5,8 +5,8 @@
 #include "model/template/vm_int.h"
 
 static const struct func *const tables[] = {
-    func_table_go,   func_table_text,   func_table_data,
-    func_table_time, func_table_number, func_table_prometheus,
+    func_table_go,     func_table_text,       func_table_data, func_table_time,
+    func_table_number, func_table_prometheus, func_table_helm,
 };
 
 const struct func *func_find(unsigned flavours, struct str name)

@@ -9,7 +9,8 @@
 enum func_flavour {
     FUNC_ALERTMANAGER = TEMPLATE_ALERTMANAGER,
     FUNC_PROMETHEUS = TEMPLATE_PROMETHEUS,
-    FUNC_GO = 4, /* Go's built-in functions. */
+    FUNC_GO = 4,        /* Go's built-in functions. */
+    FUNC_EXTENSION = 8, /* The functions that tocsin adds to those of Alertmanager. */
 };
 
 /* `and` and `or` may skip arguments, so they are compiled to jumps instead of calls. */
@@ -71,7 +72,7 @@ func_call func_join; /* Implements the join function and the Join method of stri
 
 /* The function tables of the source files. Each ends with an entry that has no name. */
 extern const struct func func_table_go[], func_table_text[], func_table_data[], func_table_time[],
-    func_table_number[], func_table_prometheus[];
+    func_table_number[], func_table_prometheus[], func_table_helm[];
 
 static inline bool tval_is_nil(const struct tval *value)
 {

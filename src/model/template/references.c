@@ -102,3 +102,18 @@ bool template_visit_references(const struct linked_text *text, template_referenc
     mem_free(search.pending);
     return uses_file;
 }
+
+bool template_check_upstream_syntax(struct str name, struct str text, struct err *err)
+{
+    if (text.n > TEMPLATE_TEXT_BYTES_MAX)
+        return err_set(err, ERR_LIMIT, "the template is too large");
+
+    struct arena arena;
+    struct map definitions = { 0 };
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const bool ok =
+        program_compile(&arena, FUNC_GO | FUNC_ALERTMANAGER, name, text, &definitions, err);
+    map_deinit(&definitions);
+    arena_deinit(&arena);
+    return ok;
+}

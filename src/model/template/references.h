@@ -33,4 +33,9 @@ MUST_CHECK bool template_list_references(struct template_set *set, struct str te
  * be called on any thread. */
 bool template_uses_file(struct template_set *set, struct str text);
 
+/* Parses a text with only the functions that Alertmanager has. Unlike the references, this covers
+ * definitions that nothing calls. `name` is the file name for the error. Fails with ERR_INVALID or
+ * ERR_LIMIT, and sets err->line. May be called on any thread. */
+MUST_CHECK bool template_check_upstream_syntax(struct str name, struct str text, struct err *err);
+
 #endif

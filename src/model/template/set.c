@@ -55,6 +55,8 @@ struct template_set *template_set_new(enum template_flavour flavour)
     struct template_set *set = MEM_NEW(struct template_set);
     refcount_init(&set->refs);
     set->flavours = FUNC_GO | (unsigned)flavour;
+    if (flavour == TEMPLATE_ALERTMANAGER)
+        set->flavours |= FUNC_EXTENSION;
     arena_init(&set->arena, ARENA_NO_LIMIT);
     return set;
 }

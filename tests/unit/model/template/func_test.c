@@ -268,6 +268,28 @@ static void overflowing_template_duration_is_rejected(void **state)
         check_rendering(TEMPLATE_PROMETHEUS, /*html=*/false, &run, &rows[i]);
 }
 
+/* The results are those of Helm 4.2, except in the last row. Helm reads its strings as 0. */
+static void template_helm_functions_take_helms_arguments(void **state)
+{
+    (void)state;
+    static const struct rendering rows[] = {
+        { .text = "{{ add 1 2 3 }} {{ 3 | sub 10 }} {{ mul 2 3 4 }} {{ div -7 2 }}",
+          .want = "6 7 24 -3" },
+        { .text = "{{ add `7` 1 }} {{ add 1.9 1.9 }} {{ add `x` 1 }} {{ add true nil }}",
+          .want = "8 2 1 1" },
+        { .text = "{{ div (add 9223372036854775807 1) -1 }}", .want = "-9223372036854775808" },
+        { .text = "{{ div 1 0 }}", .error = "error calling div" },
+        { .text = "{{ splitList `, ` `a, , b, ` | join `|` }} {{ splitList `` `aü` }}",
+          .want = "a||b| [a ü]" },
+        { .text = "{{ splitList `,` `` | len }} {{ splitList `` `` | len }}", .want = "1 0" },
+        { .text = "{{ `` | default 1 }}{{ default 2 0 }}{{ default 3 list }}{{ default 4 `0` }}",
+          .want = "1230" },
+        { .text = "{{ add `95.7` 0 }} {{ add `08` 0 }} {{ add `1e+06` 0 }} {{ add `NaN` 0 }}",
+          .want = "95 8 1000000 0" },
+    };
+    CHECK_TEXTS(rows, &run);
+}
+
 static void write_name(void *arg, struct str name)
 {
     buf_printf(arg, "%.*s ", STR_ARG(name));
@@ -300,6 +322,7 @@ int main(void)
         cmocka_unit_test(template_times_and_durations_compare_round_and_count),
         cmocka_unit_test(template_without_callbacks_has_no_queries_and_uses_utc),
         cmocka_unit_test(overflowing_template_duration_is_rejected),
+        cmocka_unit_test(template_helm_functions_take_helms_arguments),
         cmocka_unit_test(alertmanager_template_functions_are_listed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
