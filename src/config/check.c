@@ -99,14 +99,12 @@ void config_check_rule_file(struct str path, struct str text,
     check_rules(path, text, (struct rule_file_options){ .names = NAMES_UTF8 }, options);
 }
 
-void config_check_rule_resource(struct str path, const struct yaml_node *spec,
+void config_check_rule_resource(struct str path, struct str spec,
                                 const struct config_check_options *options)
 {
     /* The operator passes partial_response_strategy to a ruler, and removes it for Prometheus. */
-    const struct rule_file_options file_options = { .names = NAMES_UTF8,
-                                                    .of_ruler = true,
-                                                    .root = spec };
-    check_rules(path, /*text=*/STR_EMPTY, file_options, options);
+    const struct rule_file_options file_options = { .names = NAMES_UTF8, .of_ruler = true };
+    check_rules(path, spec, file_options, options);
 }
 
 /* ---- References ---- */

@@ -38,7 +38,7 @@ void config_check_rule_file(struct str path, struct str text,
                             const struct config_check_options *options);
 
 /* Like config_check_rule_file(), for the `spec` of a PrometheusRule resource in that file. */
-void config_check_rule_resource(struct str path, const struct yaml_node *spec,
+void config_check_rule_resource(struct str path, struct str spec,
                                 const struct config_check_options *options);
 
 #endif

@@ -473,6 +473,7 @@ static void config_free(struct config *config)
     for (struct config_file *f = config->files; f; f = f->next)
         yaml_doc_deinit(&f->doc);
     zone_release(config->local_zone);
+    config_variables_deinit(&config->variables);
     map_deinit(&config->receivers_by_name);
     map_deinit(&config->intervals_by_name);
     for (size_t i = 0; i < config->sources_count; i++)
@@ -481,12 +482,13 @@ static void config_free(struct config *config)
     mem_free(config);
 }
 
-/* Copies the decoded sections into config and preserves its arena and sources. */
+/* Copies the decoded sections into config and preserves its arena, sources and variables. */
 static void adopt_sections(struct config *config, const struct config *sections)
 {
     struct config before = *config;
     *config = *sections;
     config->arena = before.arena;
+    config->variables = before.variables;
     config->sources = before.sources;
     config->sources_count = before.sources_count;
     refcount_init(&config->refs);
@@ -747,6 +749,10 @@ static void load(struct config *config, const struct config_options *options,
                  struct config_cursor *cursor)
 {
     const enum config_scope components = components_of(config, options);
+    config->variables = (struct config_variables){ .mode = options->variables,
+                                                   .environment = options->environment };
+    for (size_t i = 0; i < config->sources_count; i++)
+        config_variables_apply(&config->variables, &config->sources[i], &config->arena);
     isolate_stray_sections(config, cursor->binding);
     if (!select_sources(config, options->excluded, cursor))
         return;
@@ -781,23 +787,122 @@ static void record_finding(void *arg, const struct config_finding *finding)
     bind_error_add(binding, finding->line, finding->field, finding->message);
 }
 
+/* Returns the message of an error without the values of variables, and with a hint if there is
+ * one. */
+static struct str revise_message(struct config *config, const struct bind_error *error)
+{
+    const struct config_variables *variables = &config->variables;
+    struct arena *arena = &config->arena;
+    if (str_starts(error->message, STR("unknown key"))) {
+        if (str_starts(error->key, STR("receivers[")) && str_ends(error->key, STR("].escalation")))
+            return STR("unknown key; put it on a route, or on the receiver in the extensions file "
+                       "(--config.extensions-file)");
+        return error->message;
+    }
+
+    const struct variable_use *use = config_variables_use_at(variables, error);
+    if (!use)
+        return config_variables_hide(variables, arena, error->message);
+    if (variables->mode != VARIABLES_EXPANDED)
+        return arena_printf(arena, "%.*s; ${%.*s} is expanded only with --config.expand-env",
+                            STR_ARG(error->message), STR_ARG(use->name));
+
+    const struct str message = config_variables_hide_quotations(variables, arena, error->message);
+    return arena_printf(arena, "%.*s (after expanding ${%.*s})", STR_ARG(message),
+                        STR_ARG(use->name));
+}
+
+/* Puts the errors of variables before those of the binding, and revises the latter. */
+static void revise_errors(struct config *config, enum config_scope excluded,
+                          struct binding *binding)
+{
+    const struct bind_errors errors = binding->errors;
+    binding->errors = (struct bind_errors){ .total = errors.total - errors.count };
+    for (size_t i = 0; i < config->variables.uses_count && excluded != CONFIG_ALERTMANAGER; i++) {
+        const struct variable_use *use = &config->variables.uses[i];
+        binding->file = use->source->path;
+        if (use->error && use->source->scope != excluded)
+            bind_error_add(
+                binding, use->line, use->field,
+                arena_printf(&config->arena, "${%.*s} %s", STR_ARG(use->name), use->error));
+    }
+    for (size_t i = 0; i < errors.count; i++) {
+        binding->file = errors.v[i].file;
+        bind_error_add(binding, errors.v[i].line, errors.v[i].key,
+                       revise_message(config, &errors.v[i]));
+    }
+}
+
+static void hide_variables_in_notices(const struct config *config, struct notices *notices)
+{
+    for (size_t i = 0; notices && i < notices->n; i++) {
+        struct notice *notice = &notices->v[i];
+        for (size_t k = 0; k < notice->fields_count; k++)
+            notice->fields[k].value =
+                config_variables_hide(&config->variables, &notices->arena, notice->fields[k].value);
+    }
+}
+
+/* Returns a new snapshot, even if it is invalid. Its errors are in *binding. */
+static struct config *load_inputs(const struct config_input *inputs, size_t count,
+                                  const struct config_options *options, struct binding *binding)
+{
+    struct config *config = parse_sources(inputs, count);
+    struct config_env *env = ARENA_NEW(&config->arena, struct config_env);
+    *env = (struct config_env){ .matcher_mode = options->matcher_mode,
+                                .fs = options->fs,
+                                .local = options->local_zone };
+    *binding = (struct binding){ .arena = &config->arena, .env = env };
+    struct config_cursor cursor = {
+        .inputs = inputs, .sources = config->sources, .count = count, .binding = binding
+    };
+    load(config, options, &cursor);
+    config->local_zone = zone_retain(options->local_zone);
+    config->cleanups = binding->cleanups;
+
+    revise_errors(config, options->excluded, binding);
+    for (size_t i = 0; i < count; i++)
+        hide_variables_in_notices(config, inputs[i].notices);
+    return config;
+}
+
+/* Sets config->dump from a second load with placeholders, which receivers inherit from `global` as
+ * they do the values. If a check rejects a placeholder, the decoded sections are still shown. */
+static void dump_with_placeholders(struct config *config, const struct config_input *inputs,
+                                   struct config_options options)
+{
+    const size_t count = config->sources_count;
+    struct config_input *quiet_inputs = mem_dup(inputs, count * sizeof *inputs);
+    for (size_t i = 0; i < count; i++)
+        quiet_inputs[i].notices = NULL;
+    options.variables = VARIABLES_PLACEHOLDERS;
+    options.excluded = CONFIG_PROMETHEUS;
+    struct config *shown = load_inputs(quiet_inputs, count, &options, &(struct binding){ 0 });
+
+    struct buf text = { 0 };
+    buf_c(&text, CONFIG_PLACEHOLDERS_COMMENT);
+    for (size_t i = 0; i < shown->variables.uses_count; i++) {
+        const struct variable_use *use = &shown->variables.uses[i];
+        if (use->is_replaced)
+            buf_printf(&text, "# %.*s has a placeholder for ${%.*s}.\n", STR_ARG(use->field),
+                       STR_ARG(use->name));
+    }
+    config_dump(shown, &text);
+    config->dump = arena_str_take(&config->arena, &text);
+    config_free(shown);
+    mem_free(quiet_inputs);
+}
+
 bool config_load_files(const struct config_input *inputs, size_t count,
                        const struct config_options *options, struct config **out, struct err *err)
 {
     ASSERT(count > 0);
-    struct config *config = parse_sources(inputs, count);
-
-    struct config_env env = { .matcher_mode = options->matcher_mode,
-                              .fs = options->fs,
-                              .local = options->local_zone };
-    struct binding binding = { .arena = &config->arena, .env = &env };
-    struct config_cursor cursor = {
-        .inputs = inputs, .sources = config->sources, .count = count, .binding = &binding
-    };
-    load(config, options, &cursor);
-    config->local_zone = zone_retain(options->local_zone);
-    config->cleanups = binding.cleanups;
+    struct binding binding;
+    struct config *config = load_inputs(inputs, count, options, &binding);
     if (bind_errors_check(&binding.errors, err)) {
+        if (config->route && options->variables == VARIABLES_EXPANDED &&
+            config->variables.uses_count > 0)
+            dump_with_placeholders(config, inputs, *options);
         *out = config;
         return true;
     }
@@ -941,8 +1046,8 @@ static void dump(const struct config *config, const struct bind_type *type, stru
 
 void config_dump(const struct config *config, struct buf *out)
 {
-    if (config->extensions.main_dump.n)
-        buf_str(out, config->extensions.main_dump);
+    if (config->dump.n)
+        buf_str(out, config->dump);
     else
         dump(config, &alertmanager_config_bind, out);
 }

@@ -28,6 +28,7 @@
 #include "config/prometheus_config.h"
 #include "config/sources.h"
 #include "config/tracing_config.h"
+#include "config/variables.h"
 #include "dispatch/heartbeat_config.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/route_config.h"
@@ -66,8 +67,10 @@ struct config_options {
     config_finding_fn *report;
     void *report_arg;
 
-    /* Resolves $NAME in external labels and returns an empty string if it is unset. If the callback
-     * is NULL, all variables are unset. */
+    enum variables_mode variables; /* How ${NAME} is treated in the alerting sections. */
+
+    /* Resolves those variables, and $NAME in external labels. It returns an empty string for one
+     * that is unset. If the callback is NULL, all variables are unset. */
     struct str (*environment)(const char *name);
 };
 
@@ -105,7 +108,6 @@ struct config_extensions {
     /* The settings of each loaded component as normalized YAML, or empty if it has none. */
     struct str alerting, metrics;
     struct str unresolved; /* One line for each setting that was left out for an undefined name. */
-    struct str main_dump;  /* The result of config_dump() before `alerting` was added. */
 
     /* The mistakes for which the file was rejected, or else its undefined names. */
     struct bind_errors errors;
@@ -126,6 +128,10 @@ struct config {
     enum matcher_mode matcher_mode;
     struct zone *local_zone; /* A reference to the zone of config_options. */
     struct config_extensions extensions;
+    struct config_variables variables;
+
+    /* The result of config_dump() if it must omit variables or extensions, and otherwise empty. */
+    struct str dump;
 
     bool has_alertmanager; /* Whether the Alertmanager component runs. */
     struct global_config global;
@@ -200,7 +206,9 @@ bool config_receiver_is_actionable(const struct config *config,
 
 /* Appends the effective Alertmanager configuration as YAML, with secrets shown as <secret>. The
  * status API returns it as config.original. The settings of an extensions file are left out,
- * because clients parse the text with Alertmanager's loader. */
+ * because clients parse the text with Alertmanager's loader. If variables were expanded, the text
+ * has their placeholders and begins with CONFIG_PLACEHOLDERS_COMMENT. */
+#define CONFIG_PLACEHOLDERS_COMMENT "# The values of environment variables are not shown.\n"
 void config_dump(const struct config *config, struct buf *out);
 
 /* Appends the effective Prometheus configuration for /api/v1/status/config. retention holds the

@@ -7,6 +7,8 @@
  * count. Neither do the contents of secret files such as url_file, which are read again for each
  * notification and must not be exposed to guessing.
  *
+ * The values of --config.expand-env count as if the file contained them.
+ *
  * The functions do no I/O and may be called on any thread. */
 #ifndef TOCSIN_CONFIG_DELIVERY_HASH_H
 #define TOCSIN_CONFIG_DELIVERY_HASH_H

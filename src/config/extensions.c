@@ -332,7 +332,7 @@ static void extend_alerting(struct loader *loader, struct config *config)
 {
     struct buf dump = { 0 };
     config_dump(config, &dump);
-    config->extensions.main_dump = arena_str_take(&config->arena, &dump);
+    config->dump = arena_str_take(&config->arena, &dump);
 
     const struct global_extension *global = loader->sections.global;
     if (global) {

@@ -18,6 +18,7 @@ static const char *const names[FINDING_KINDS] = {
     [FINDING_UNREACHABLE_ROUTE] = "unreachable-route",
     [FINDING_IMPOSSIBLE_MATCH] = "impossible-match",
     [FINDING_LITERAL_VALUE] = "literal-value",
+    [FINDING_UNEXPANDED_VARIABLE] = "unexpanded-variable",
     [FINDING_UNUSED_RECEIVER] = "unused-receiver",
     [FINDING_NOTIFIES_NOBODY] = "notifies-nobody",
     [FINDING_UNUSED_INTERVAL] = "unused-interval",
@@ -55,7 +56,8 @@ void config_finding_write(struct buf *out, const struct config_finding *finding)
     while (rest.n && str_split(&rest, '\n', &line))
         if (str_trim(line).n)
             buf_printf(out, "  %.*s\n", STR_ARG(line));
-    buf_printf(out, "  remedy: %s\n", finding->remedy);
+    if (finding->remedy)
+        buf_printf(out, "  remedy: %s\n", finding->remedy);
 }
 
 struct config_finding config_finding_from_error(enum finding_kind kind, struct str file,
@@ -86,17 +88,16 @@ struct config_finding config_finding_from_bind_error(enum finding_kind kind, str
 void config_report_errors(struct str file, const struct bind_errors *errors, const struct err *err,
                           config_finding_fn *report, void *arg)
 {
-    const char *remedy = "correct the file, and run the check again";
     if (!errors || errors->count == 0) {
         const struct config_finding finding =
-            config_finding_from_error(FINDING_INVALID_FILE, file, err, remedy);
+            config_finding_from_error(FINDING_INVALID_FILE, file, err, /*remedy=*/NULL);
         report(arg, &finding);
         return;
     }
 
     for (size_t i = 0; i < errors->count; i++) {
-        const struct config_finding finding =
-            config_finding_from_bind_error(FINDING_INVALID_FILE, file, &errors->v[i], remedy);
+        const struct config_finding finding = config_finding_from_bind_error(
+            FINDING_INVALID_FILE, file, &errors->v[i], /*remedy=*/NULL);
         if (!bind_errors_is_repeat(errors, i))
             report(arg, &finding);
     }

@@ -32,6 +32,7 @@ enum finding_kind {
     FINDING_UNREACHABLE_ROUTE,
     FINDING_IMPOSSIBLE_MATCH,
     FINDING_LITERAL_VALUE,
+    FINDING_UNEXPANDED_VARIABLE,
     FINDING_UNUSED_RECEIVER,
     FINDING_NOTIFIES_NOBODY,
     FINDING_UNUSED_INTERVAL,
@@ -57,13 +58,13 @@ struct config_finding {
     uint32_t line;      /* Counted from 1, or 0 if the finding concerns the whole file. */
     struct str field;   /* For example "receivers[0].slack_configs[0].title". May be empty. */
     struct str message; /* Never quotes the value of a secret field. */
-    const char *remedy; /* What to change. It is a static string. */
+    const char *remedy; /* What to change, as a static string. NULL if the message says it. */
 };
 
 /* The strings of `finding` are valid only during the call. */
 typedef void config_finding_fn(void *arg, const struct config_finding *finding);
 
-/* Appends "error: file:line: field: message [name]", and the remedy on a line of its own, with a
+/* Appends "error: file:line: field: message [name]", and any remedy on a line of its own, with a
  * final newline. Further lines of the message are indented between the two. */
 void config_finding_write(struct buf *out, const struct config_finding *finding);
 

@@ -11,7 +11,7 @@
 
 #include "base/glob.h"
 #include "config/extensions.h"
-#include "model/template/template.h"
+#include "model/template/references.h"
 
 /* ---- Findings ---- */
 
@@ -24,13 +24,18 @@ void lint_report_as(const struct linter *linter, enum finding_kind kind, uint32_
     buf_vprintf(&message, fmt, args);
     va_end(args);
 
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const struct str shown =
+        config_variables_hide(&linter->config->variables, &arena, buf_view(&message));
     const struct config_finding finding = { .kind = kind,
                                             .file = linter->source->path,
                                             .line = line,
                                             .field = buf_view(&linter->field),
-                                            .message = buf_view(&message),
+                                            .message = shown,
                                             .remedy = remedy };
     linter->report(linter->arg, &finding);
+    arena_deinit(&arena);
     buf_deinit(&message);
 }
 
@@ -74,6 +79,28 @@ void config_lint_template_file(struct str path, struct str text, config_finding_
     report(arg, &finding);
 }
 
+#define FUNCTION_REMEDY                                                                            \
+    "do without add, sub, mul, div, splitList and default, which Alertmanager lacks"
+
+/* Returns true and sets err if only tocsin can parse the template. */
+static bool uses_added_function(struct str name, struct str text, struct err *err)
+{
+    return str_contains(text, STR("{{")) && !template_check_upstream_syntax(name, text, err) &&
+           parse_template(name, text, &(struct err){ 0 });
+}
+
+void config_review_template_file(struct str path, struct str text, config_finding_fn *report,
+                                 void *arg)
+{
+    struct err err = { 0 };
+    if (!uses_added_function(path, text, &err))
+        return;
+
+    const struct config_finding finding =
+        config_finding_from_error(FINDING_BLOCKS_ROLLBACK, path, &err, FUNCTION_REMEDY);
+    report(arg, &finding);
+}
+
 static void check_template_text(struct linter *linter, const struct bind *entry,
                                 const struct yaml_node *node)
 {
@@ -113,7 +140,10 @@ static void check_template_files(struct linter *linter, const struct yaml_node *
     while (rest.n && str_split(&rest, '\0', &name)) {
         struct err err = { 0 };
         buf_reset(&text);
-        if (fs_read_file(linter->fs, name, TEMPLATE_TEXT_BYTES_MAX, &text, &err))
+        const bool is_read = fs_read_file(linter->fs, name, TEMPLATE_TEXT_BYTES_MAX, &text, &err);
+        if (linter->reviews)
+            config_review_template_file(name, buf_view(&text), linter->report, linter->arg);
+        else if (is_read)
             config_lint_template_file(name, buf_view(&text), linter->report, linter->arg);
         else
             lint_report_as(linter, FINDING_INVALID_FILE, node->line, "correct or remove that file",
@@ -194,15 +224,20 @@ static bool is_section(const struct bind *entry, const char *name)
     return entry == lint_find_entry(&config_bind, str_c(name));
 }
 
+/* An object that may be written as a string, such as Jira's summary, stores that string in its
+ * first field. */
+static bool is_templated(const struct bind *entry)
+{
+    return entry->templated ||
+           (entry->type && entry->type->fields_count && entry->type->fields[0].templated);
+}
+
 /* Checks one string of the field that `entry` describes, for config_lint(). A pattern may match
  * nothing, because it often names a directory to which files are added later. */
 static void check_string(struct linter *linter, const struct bind *entry,
                          const struct yaml_node *node)
 {
-    /* An object that may be written as a string, such as Jira's summary, stores that string in its
-     * first field. */
-    if (entry->templated ||
-        (entry->type && entry->type->fields_count && entry->type->fields[0].templated))
+    if (is_templated(entry))
         check_template_text(linter, entry, node);
     else if (is_section(entry, "templates"))
         check_template_files(linter, node);
@@ -224,6 +259,19 @@ static void review_string(struct linter *linter, const struct bind *entry,
                (is_section(entry, "rule_files") && is_pattern(node->text))) {
         check_files_exist(linter, FINDING_MISSING_FILES, node, /*undefined=*/STR_EMPTY);
     }
+}
+
+/* Reports the template functions that Alertmanager lacks, in a string or the files that it
+ * names. */
+static void review_functions(struct linter *linter, const struct bind *entry,
+                             const struct yaml_node *node)
+{
+    struct err err = { 0 };
+    if (is_section(entry, "templates"))
+        check_template_files(linter, node);
+    else if (is_templated(entry) && uses_added_function(str_c(entry->key), node->text, &err))
+        lint_report_as(linter, FINDING_BLOCKS_ROLLBACK, node->line, FUNCTION_REMEDY, "%s",
+                       err.text);
 }
 
 /* Reports a key that Alertmanager does not know. `entry` describes the key, and
@@ -280,6 +328,8 @@ static void walk(struct linter *linter, const struct bind *entry, const struct y
         !lint_environment(linter, entry, node))
         return;
 
+    if (node->kind == YAML_STRING && (linter->reviews & CONFIG_REVIEW_ROLLBACK))
+        review_functions(linter, entry, node);
     if (node->kind == YAML_STRING && !linter->reviews)
         check_string(linter, entry, node);
     else if (node->kind == YAML_STRING && (linter->reviews & CONFIG_REVIEW_STRUCTURE))
@@ -314,6 +364,38 @@ static void review_output_names(struct linter *linter)
                            "Alertmanager 0.35 rejects an output without a name");
             buf_truncate(&linter->field, length);
         }
+    }
+}
+
+/* Reports the references to variables that this server or Alertmanager would not expand. */
+static void review_variables(const struct linter *linter)
+{
+    const struct config_variables *variables = &linter->config->variables;
+    const bool checks_rollback = linter->reviews & CONFIG_REVIEW_ROLLBACK;
+    const bool checks_structure = linter->reviews & CONFIG_REVIEW_STRUCTURE;
+    const bool is_wanted =
+        variables->mode == VARIABLES_EXPANDED ? checks_rollback : checks_structure;
+
+    for (size_t i = 0; is_wanted && i < variables->uses_count; i++) {
+        const struct variable_use *use = &variables->uses[i];
+        struct config_finding finding = { .file = use->source->path,
+                                          .line = use->line,
+                                          .field = use->field };
+        struct buf message = { 0 };
+        if (checks_rollback) {
+            buf_printf(&message, "Alertmanager does not expand ${%.*s}", STR_ARG(use->name));
+            finding.kind = FINDING_BLOCKS_ROLLBACK;
+            finding.remedy =
+                "write the value itself, or read a secret with a setting such as api_url_file";
+        } else {
+            buf_printf(&message, "${%.*s} would be used literally", STR_ARG(use->name));
+            finding.kind = FINDING_UNEXPANDED_VARIABLE;
+            finding.remedy = "pass --config.expand-env to the server and to this check, unless "
+                             "another tool replaces it";
+        }
+        finding.message = buf_view(&message);
+        linter->report(linter->arg, &finding);
+        buf_deinit(&message);
     }
 }
 
@@ -353,6 +435,8 @@ void config_review(const struct config *config, const struct config_review_optio
 
     buf_reset(&linter.field);
     walk_sources(&linter);
+    if (config->route)
+        review_variables(&linter);
     if (options->reviews & CONFIG_REVIEW_ROLLBACK)
         review_output_names(&linter);
     if (config->route && (options->reviews & CONFIG_REVIEW_STRUCTURE))

@@ -24,12 +24,17 @@ void config_lint(const struct config *config, struct fs *fs, config_finding_fn *
 void config_lint_template_file(struct str path, struct str text, config_finding_fn *report,
                                void *arg);
 
+/* Calls `report` if a template file uses a function that Alertmanager lacks. May be called on any
+ * thread. */
+void config_review_template_file(struct str path, struct str text, config_finding_fn *report,
+                                 void *arg);
+
 enum config_review {
     /* Routes, receivers, inhibition rules and file patterns that miss their purpose. */
     CONFIG_REVIEW_STRUCTURE = 1,
     /* Templates that fail with sample alerts, or that call an undefined template. */
     CONFIG_REVIEW_RENDERING = 2,
-    /* Keys, template fields and templates that tocsin has and Alertmanager lacks. */
+    /* Keys, variables and template features that tocsin has and Alertmanager lacks. */
     CONFIG_REVIEW_ROLLBACK = 4,
     /* Sections that depend on an unsupported setting of the environment. It needs fs, and cannot
  * be combined with other reviews. */

@@ -5,6 +5,8 @@
  * their file, so the loader looks the file up by section name through a config_cursor. */
 #include "config/sources.h"
 
+#include "base/yaml/position.h"
+
 /* The two mappings whose entries may come from different files. */
 enum level { LEVEL_ROOT, LEVEL_GLOBAL };
 
@@ -65,16 +67,17 @@ struct str config_cursor_global(struct config_cursor *cursor, const char *key)
     return move_to_key(cursor, LEVEL_GLOBAL, key);
 }
 
-/* Appends the key path from node to the object that starts at `line`, and returns whether there is
- * one. If several start there, the path ends at the node that contains them all. */
-static bool find_path(const struct yaml_node *node, uint32_t line, struct buf *path)
+/* Appends the key path from node to the object that starts at `line`, and returns that object or
+ * NULL. If several start there, the path ends at the node that contains them all. */
+static const struct yaml_node *find_path(const struct yaml_node *node, uint32_t line,
+                                         struct buf *path)
 {
     const bool is_mapping = node->kind == YAML_MAPPING;
     if (node->line == line && (is_mapping || bind_is_null(node)))
-        return true;
+        return node;
 
     const size_t node_length = path->n;
-    bool found = false;
+    const struct yaml_node *found = NULL;
     for (size_t i = 0; i < node->n; i++) {
         const size_t length = path->n;
         if (is_mapping)
@@ -83,13 +86,15 @@ static bool find_path(const struct yaml_node *node, uint32_t line, struct buf *p
         else
             buf_printf(path, "[%zu]", i);
 
-        if (!find_path(is_mapping ? node->pairs[i].value : node->items[i], line, path)) {
+        const struct yaml_node *object =
+            find_path(is_mapping ? node->pairs[i].value : node->items[i], line, path);
+        if (!object) {
             buf_truncate(path, length);
         } else if (found) {
             buf_truncate(path, node_length);
             break;
         } else {
-            found = true;
+            found = object;
         }
     }
     return found;
@@ -104,9 +109,10 @@ void config_cursor_report(struct config_cursor *cursor, const struct err *err)
     /* Errors beyond the limit are only counted, so the search for their path is skipped. */
     if (section && cursor->binding->errors.count < BIND_ERRORS_MAX) {
         buf_str(&path, section->key->text);
-        if (line)
-            find_path(section->value, line, &path);
-        else
+        const struct yaml_node *object = line ? find_path(section->value, line, &path) : NULL;
+        if (object)
+            line = yaml_line_of_subject(object, err_text(err));
+        else if (line == 0)
             line = section->key->line;
     }
     bind_error_add(cursor->binding, line, buf_view(&path), err_text(err));

@@ -6,6 +6,7 @@
 #include "base/map.h"
 #include "base/regex/effort.h"
 #include "base/utf8.h"
+#include "base/yaml/position.h"
 #include "model/config_types.h"
 #include "model/template/template.h"
 
@@ -115,8 +116,25 @@ struct check {
     size_t effort;
 };
 
-/* Records an error for a key of the current rule or group. If line is 0, it uses their first
- * line. */
+static const struct yaml_node *item_at(const struct yaml_node *list, ptrdiff_t index)
+{
+    return list && list->kind == YAML_SEQUENCE && (size_t)index < list->n ? list->items[index]
+                                                                          : NULL;
+}
+
+/* Returns the value of a key of the current rule or group, or NULL. */
+static const struct yaml_node *find_value(const struct check *check, const char *key)
+{
+    const struct yaml_node *node = check->file->doc.root;
+    if (!check->options->is_group)
+        node = item_at(yaml_get(node, STR("groups")), check->group - check->file->groups);
+    if (check->rule)
+        node = item_at(yaml_get(node, STR("rules")), check->rule - check->group->rules);
+    return yaml_get(node, str_c(key));
+}
+
+/* Records an error for a key of the current rule or group. If line is 0, it uses that of the key's
+ * value, or their first line if the key is absent. */
 static void PRINTF_LIKE(4, 5)
     add_error(struct check *check, uint32_t line, const char *key, const char *fmt, ...)
 {
@@ -137,7 +155,11 @@ static void PRINTF_LIKE(4, 5)
     buf_vprintf(&text, fmt, ap);
     va_end(ap);
 
-    if (line == 0)
+    const bool is_recorded = check->binding.errors.count < BIND_ERRORS_MAX;
+    const struct yaml_node *value = line == 0 && is_recorded ? find_value(check, key) : NULL;
+    if (value)
+        line = yaml_line_of_subject(value, buf_view(&text));
+    else if (line == 0)
         line = check->rule ? check->rule->line : check->group->line;
     bind_error_add(&check->binding, line, buf_view(&path), buf_view(&text));
     buf_deinit(&path);
@@ -306,12 +328,12 @@ static void read_groups(struct check *check, struct str text)
 {
     struct rule_file *file = check->file;
     struct err err = { 0 };
-    if (!check->options->root && !yaml_parse_v3(&file->doc, text, &err)) {
+    if (!yaml_parse_v3(&file->doc, text, &err)) {
         bind_error_add_syntax(&check->binding, &err);
         return;
     }
 
-    const struct yaml_node *root = check->options->root ? check->options->root : file->doc.root;
+    const struct yaml_node *root = file->doc.root;
     if (check->options->is_group) {
         file->groups = ARENA_NEW(&file->arena, struct rule_file_group);
         file->groups_count = 1;

@@ -56,9 +56,6 @@ struct rule_file_options {
     bool ignores_unknown; /* Ignore unknown fields instead of rejecting them. */
     bool is_group;        /* The text is a single group without the enclosing `groups` list. */
     bool of_ruler;        /* Groups may set `partial_response_strategy` to warn or abort. */
-
-    /* If set, this mapping is read instead of the text. It must outlive the rule_file. */
-    const struct yaml_node *root;
 };
 extern const struct bind_type rule_file_bind;
 

@@ -126,6 +126,7 @@ static bool load(const struct app *app, struct fs *fs, enum config_scope compone
         .excluded = app->components == CONFIG_BOTH ? CONFIG_BOTH ^ component : CONFIG_NEITHER,
         .report = app->options.config_check ? check_print_finding : NULL,
         .report_arg = &printed_errors,
+        .variables = app->options.config_expand_env ? VARIABLES_EXPANDED : VARIABLES_LITERAL,
         .environment = env_get
     };
     struct config *config = NULL;

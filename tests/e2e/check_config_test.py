@@ -4,6 +4,7 @@ follow from docs/guides/check-config.md and from what the real amtool accepts.""
 import base64
 import json
 import re
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -34,7 +35,7 @@ def check(directory, files, *argv):
     code, out, errors = run([TOCSINCTL, "-o", "json", "check", *argv], cwd=directory)
     assert out, errors
     findings = json.loads(out)["findings"]
-    assert all(finding["remedy"] for finding in findings)
+    assert all(f["remedy"] or f["name"] in ("invalid-file", "not-checked") for f in findings)
     return code, [f"{f['file']}:{f['line']} {f['name']}" for f in findings]
 
 
@@ -197,19 +198,26 @@ def encoded(text):
     return base64.b64encode(text.encode()).decode()
 
 
-def test_directory_names_what_it_skips_and_fails_if_that_is_everything(tmp_path):
+def test_directory_counts_what_it_skips_and_fails_if_that_is_everything(tmp_path):
     skipped = {
         "rules/chart/Chart.yaml": "apiVersion: v2\nname: c",
         "rules/chart/templates/a.yaml": "a: {{ if }}: [",
         "rules/promtail.yml": "server: {}\nclients: []\nscrape_configs: []",
-        "rules/rules.yml.tmpl": RULES % "{{ $expression }}",
+        "rules/README.md": "[",
+        "rules/torn-playbook.yml": "- hosts: [",
+        "rules/values.schema.json": '{"$schema": "s", "serverFiles": {"properties": {"a": {}}}}',
+        "rules/users.yml": "groups: [admin]",
+        "rules/gateway.yml": "route: {main: {enabled: true}}",
+        "rules/helm_test.yml": "tests: [{it: renders}]",
+        "rules/page.tmpl": '{{ define "page" }}{{ markdown .Body }}{{ end }}',
         "rules/service.yaml": manifest("Service"),
         "rules/sops.yaml": manifest("Secret", data={"a.yml": "ENC[x]"}, sops={}),
     }
-    ignored = {"rules/.git/a.yml": "[", "rules/README.md": "["}
+    ignored = {"rules/.git/a.yml": "["}
     assert check(tmp_path, skipped | ignored, "rules/") == (1, [":0 nothing-checked"])
     out = run([TOCSINCTL, "check", "."], cwd=tmp_path)[1]
-    assert out.count("skipped: ") == len(skipped) and "rules/service.yaml:1: Service n" in out
+    assert f"Skipped {len(skipped)} unrelated files" in out and "service.yaml" not in out
+    assert "No Alertmanager configuration was checked" in out
 
     # One valid file is enough to pass, and a symlink loop does no harm.
     (tmp_path / "rules/loop").symlink_to(".")
@@ -250,12 +258,159 @@ def test_embedded_configuration_finds_embedded_files(tmp_path, kind, member, enc
         template = '{{ define "t" }}{{ .' + field + " }}{{ end }}"
         files = {
             "s.yaml": manifest(kind, **{member: values}),
-            "t.yaml": manifest("ConfigMap", data={"t.tmpl": template}),
+            "t.yaml": manifest("ConfigMap", data={"alert.tmpl": template}),
         }
         assert check(tmp_path, files, ".") == (len(expected), expected)
 
     torn = {"s.yaml": manifest(kind, **{member: {"a.yml": encode("route: a: b")}})}
-    assert check(tmp_path, torn, ".") == (1, ["s.yaml:1[a.yml]:1 invalid-file"])
+    expected = ["s.yaml:1[a.yml]:1 invalid-file", "t.yaml:1[alert.tmpl]:0 not-checked"]
+    assert check(tmp_path, torn, ".") == (1, expected)
+
+
+CALLER = CONFIG % '{{ template "t" . }}'
+TEMPLATE = '{{ define "t" }}{{ .%s }}{{ end }}'
+
+
+@pytest.mark.parametrize("pattern", ["/srv/am/chat/*.tmpl", "/srv/*.tmpl", "/srv/am/*/t.tmpl"])
+def test_container_path_finds_the_nearest_files(tmp_path, pattern):
+    files = {}
+    for site, field in (("lab", "Typo"), ("prod", "Status")):
+        files[f"{site}/a.yml"] = CALLER + f"templates: ['{pattern}']"
+        files[f"{site}/chat/t.tmpl"] = TEMPLATE % field
+    assert check(tmp_path, files, ".") == (1, ["lab/a.yml:4 failing-template"])
+    assert check(tmp_path, files, "--strict", "--exclude=lab/", ".") == (0, [])
+
+
+def test_file_in_a_referenced_directory_is_never_skipped(tmp_path):
+    files = {
+        "p.yml": "rule_files: [/srv/rules/*.yml, /srv/elsewhere.yml]",
+        "rules/notes.yml": "owner: ann",
+        "compose.yml": "services: {}",
+    }
+    assert check(tmp_path, files, ".") == (
+        1,
+        ["rules/notes.yml:1 invalid-rule", "p.yml:1 missing-files"],
+    )
+
+
+RECEIVERS = "receivers: [{name: r}]\n"
+BROKEN = [
+    ("route:\nreceiver: r\ngroup_by: [a]\ngroup_wait: 1s\n" + RECEIVERS, 2),
+    ("rout: {receiver: r}\nrecievers: [{name: r}]", 1),
+    ("global: {}\nscrape_configs:\njob_name: a\nscheme: http\nstatic_configs: []", 3),
+    ((RULES % "up").replace("groups", "group"), 1),
+    ("- alert: A\n  expr: up", 1),
+    ("groups:\n- name: g\n  rules:\n  - alert: A\n    expr: up\n    for: {{ $value }} m", 6),
+    (RULES % "up{} || down", 4),
+    (RECEIVERS + "route:\n  group_by: [a]\n  receiver: nobody", 4),
+    (RECEIVERS + "route:\n  receiver: r\n  group_interval: 0s", 4),
+    (
+        RECEIVERS
+        + "route:\n  receiver: r\n  routes:\n  - receiver: r\n    mute_time_intervals: [x]",
+        6,
+    ),
+    ("scrape_configs:\n- job_name: a\n  scrape_interval: 1s\n  scrape_timeout: 2s", 4),
+    (
+        "groups:\n- name: g\n  rules:\n  - alert: A\n    expr: up\n    labels:\n      x: y\n      z: '{{'",
+        8,
+    ),
+]
+
+
+def test_broken_file_is_found_and_has_the_line_of_its_key(tmp_path):
+    files = {f"{i}/f.yml": text for i, (text, _) in enumerate(BROKEN)}
+    places = {f.split()[0] for f in check(tmp_path, files, ".")[1] if " invalid-" in f}
+    assert {f"{i}/f.yml:{line}" for i, (_, line) in enumerate(BROKEN)} - places == set()
+
+
+def test_unsupported_file_is_named_and_fails_a_strict_check(tmp_path):
+    unchecked = {
+        "a.yml.j2": CONFIG % "",
+        "ansible.yml": "alertmanager_route: {receiver: r}",
+        "chart/templates/r.yaml": RULES % "up",
+        "config.yaml": manifest("AlertmanagerConfig"),
+        "envsubst.yml": RULES % "load > ${LIMIT}",
+        "flux.yaml": manifest(
+            "HelmRelease",
+            spec={
+                "valuesFrom": [{"targetPath": "config.route.receiver"}],
+                "values": {"config": {"route": {"receiver": ""}}},
+            },
+        ),
+        "jinja.yml": "{% if paging %}\n" + CONFIG % "" + "{% endif %}",
+        "loki.yml": RULES % 'rate({app="a"} |= "error" [1m])',
+        "orphan.tmpl": TEMPLATE % "CommonLabels",
+        "rules.yml.tmpl": RULES % "{{ $expression }}",
+        "sops.yaml": manifest("Secret", data={"alertmanager.yaml": "ENC[x]"}, sops={}),
+    }
+    code, findings = check(tmp_path, unchecked | {"chart/Chart.yaml": "name: c"}, ".")
+    assert code == 0
+    assert [re.sub(r":\d+", "", f) for f in findings] == [
+        f"{name} not-checked" for name in unchecked
+    ]
+    assert check(tmp_path, {}, "--strict", ".")[0] == 1
+
+
+def test_variable_in_a_directory_hides_no_other_mistake(tmp_path):
+    text = CONFIG % "{{ .Typo }}" + "  webhook_configs: [{url: '${URL}'}]"
+    assert check(tmp_path, {"a.yml": text}, ".") == (
+        1,
+        ["a.yml:4 failing-template", "a.yml:5 unexpanded-variable"],
+    )
+
+
+def nested(path, text):
+    for key in reversed(path.split("/")):
+        text = f"{key}:\n" + textwrap.indent(text, "  ")
+    return text
+
+
+@pytest.mark.parametrize("is_release", [False, True])
+def test_mistakes_in_chart_values_have_their_lines(tmp_path, is_release):
+    def values(field, expression):
+        template = f"t.tmpl: '{TEMPLATE % field}'\n"
+        text = nested("alertmanager", nested("config", CALLER) + nested("templateFiles", template))
+        text += nested("config", "enabled: true\n" + CONFIG % ("{{ ." + field + " }}"))
+        text += nested("additionalPrometheusRulesMap/own", RULES % expression)
+        text += nested("serverFiles/alerting_rules.yml", RULES % expression)
+        if is_release:
+            text = "apiVersion: v2\nkind: HelmRelease\n" + nested("spec/values", text)
+        return text
+
+    assert check(tmp_path, {"v.yaml": values("Status", "up")}, "--strict", ".") == (0, [])
+    text = values("Typo", "up ==")
+    lines = [n for n, line in enumerate(text.split("\n"), 1) if re.search("client_url|expr", line)]
+    for path in (".", "v.yaml"):
+        code, findings = check(tmp_path, {"v.yaml": text}, path)
+        assert code == 1 and [f.split()[0] for f in findings] == [f"v.yaml:{n}" for n in lines]
+
+
+def test_values_that_rely_on_chart_defaults_are_no_error(tmp_path):
+    files = {
+        "overlay.yaml": nested("alertmanager/config", "route: {routes: [{receiver: pager}]}"),
+        "stack.yaml": nested("kube-prometheus-stack/alertmanager/config", CONFIG % ""),
+    }
+    code, findings = check(tmp_path, files, ".")
+    assert code == 0 and {"overlay.yaml:3 not-checked", "stack.yaml:4 not-checked"} <= set(findings)
+
+
+def test_added_functions_pass_but_block_a_rollback(tmp_path):
+    """Alertmanager fails to load a template file even if nothing calls the definition."""
+    files = {
+        "a.yml": CONFIG % '{{ index (splitList ":" .CommonLabels.instance) 1 | div 9 }}'
+        + "templates: [t]",
+        "t": '{{ define "unused" }}\n{{ add 1 2 }}{{ end }}',
+    }
+    assert check(tmp_path, files, "a.yml") == (0, [])
+    assert check(tmp_path, files, "--rollback", "a.yml") == (
+        1,
+        ["a.yml:4 blocks-rollback", "t:2 blocks-rollback"],
+    )
+
+
+def test_escalation_on_a_receiver_names_the_extensions_file():
+    out = run([TOCSINCTL, "check", write_config(CONFIG % "" + "  escalation: []")]).stdout
+    assert "--config.extensions-file" in out and "remedy" not in out
 
 
 def test_rule_template_is_reported_only_if_no_data_can_render_it(tmp_path):

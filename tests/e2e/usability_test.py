@@ -226,7 +226,7 @@ def test_config_check_prints_each_error_with_file_and_line(tmp_path):
         for more in ([], ["--config.file=other.yml"]):
             argv = [TOCSIN, "--config.check", *more, "--config.file=c.yml"]
             code, _, errors = run(argv, cwd=tmp_path)
-            lines = errors.splitlines()[:-1:2]  # Remedies and the final count are left out.
+            lines = [line for line in errors.splitlines()[:-1] if "remedy: " not in line]
             assert code == 1 and len(lines) == len(expected), errors
             assert all(map(str.startswith, lines, expected)), errors
 

@@ -7,10 +7,18 @@
 
 #include <stdint.h>
 
+/* Each variable has its name as its value, except that names with an underscore are unset. */
+static struct str environment(const char *name)
+{
+    return strchr(name, '_') ? STR_EMPTY : str_c(name);
+}
+
 static void load(struct str text, enum matcher_mode mode)
 {
     struct config_options options = { .path = STR_INIT("dir/alertmanager.yml"),
                                       .matcher_mode = mode,
+                                      .variables = VARIABLES_EXPANDED,
+                                      .environment = environment,
                                       .tsdb_path_given = text.n % 2 };
     struct notices notices;
     struct config *c = NULL;

@@ -18,6 +18,7 @@
 #include "base/spelling.h"
 #include "base/utf8.h"
 #include "base/yaml/bind_int.h"
+#include "base/yaml/position.h"
 
 #include <math.h>
 #include <stdio.h>
@@ -823,7 +824,9 @@ static enum bind_result validate(struct binding *binding, const struct bind_type
     struct err err = { 0 };
     if (binding->errors.total == errors_before && type->check &&
         !type->check(binding, object, &err)) {
-        const struct yaml_node position = { .line = err.line ? err.line : node->line };
+        struct yaml_node position = { .line = err.line };
+        if (position.line == 0 && binding->errors.count < BIND_ERRORS_MAX)
+            position.line = yaml_line_of_subject(node, err_text(&err));
         bind_fail(binding, &position, "%s", err.text);
     }
     return result_since(binding, errors_before);

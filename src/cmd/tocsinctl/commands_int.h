@@ -49,6 +49,10 @@
     SHARED_FLAG(EXISTING_FILE, http_config_file, "http.config.file", 0, NULL,                      \
                 "YAML file with the TLS, authentication and proxy settings for requests, in the "  \
                 "format of an http_config section.")
+#define EXPAND_ENV_FLAG                                                                            \
+    SHARED_FLAG(                                                                                   \
+        BOOL, expand_env, "config.expand-env", 0, "false",                                         \
+        "Expand environment variables in the configuration file, as the server's flag does.")
 #define MATCHER_ARG(type_, field)                                                                  \
     ARG(type_, field, "matcher", /*repeated=*/true, "Label matcher that selects alerts.")
 #define IGNORE_UNKNOWN(type_, field)                                                               \

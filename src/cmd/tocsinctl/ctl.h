@@ -44,6 +44,7 @@ struct ctl_shared_flags {
     /* Only some commands offer these flags, but shared code applies them. */
     struct str_list headers; /* Each is "NAME=VALUE". ctl_http() sends them. */
     bool quiet;              /* ctl_progress() prints nothing. */
+    bool expand_env;         /* Configuration files are loaded with VARIABLES_EXPANDED. */
 };
 
 /* The state of one invocation. */

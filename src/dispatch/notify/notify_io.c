@@ -233,6 +233,22 @@ static void report_result(struct active_attempt *attempt, enum send_outcome outc
     attempt->io->options.result(attempt->io->options.arg, &result);
 }
 
+/* Removes the values of environment variables from the errors of an attempt. */
+static void hide_variables(struct active_attempt *attempt, struct err *err)
+{
+    struct attempt_state *state = attempt->state;
+    const struct receiver_env *env = state->send.env;
+    if (!env || !env->hide)
+        return;
+
+    state->send.template_error =
+        env->hide(env->hide_arg, &attempt->arena, state->send.template_error);
+    state->style_error = env->hide(env->hide_arg, &attempt->arena, state->style_error);
+    const struct str text = env->hide(env->hide_arg, &attempt->arena, err_text(err));
+    if (!str_eq(text, err_text(err)))
+        err_set(err, err->code, "%.*s", STR_ARG(text));
+}
+
 /* Reports the result of an attempt, releases its references and frees the attempt. */
 static void finish_attempt(struct active_attempt *attempt, enum send_outcome outcome,
                            const struct send_error *why)
@@ -240,10 +256,12 @@ static void finish_attempt(struct active_attempt *attempt, enum send_outcome out
     struct notify_io *io = attempt->io;
     const double seconds = stopwatch_seconds(attempt->watch);
     (void)map64_remove(&io->running, attempt->spec.id);
+    struct send_error shown = *why;
+    hide_variables(attempt, &shown.err);
     if (attempt->report)
-        test_report_end(attempt->report, &attempt->state->send, outcome, &why->err);
+        test_report_end(attempt->report, &attempt->state->send, outcome, &shown.err);
     else
-        report_result(attempt, outcome, why, seconds);
+        report_result(attempt, outcome, &shown, seconds);
     notification_release(attempt->spec.notification);
     notify_receivers_release(attempt->spec.receivers);
     attempt_free(attempt);

@@ -98,6 +98,10 @@ struct receiver_env { /* The environment that all attempts of a configuration sh
     /* Looks up an environment variable, for cloud credentials. If NULL, all variables are empty. */
     struct str (*environment)(const char *name);
 
+    /* Returns an error message without the values of --config.expand-env. It may be NULL. */
+    struct str (*hide)(const void *arg, struct arena *arena, struct str message);
+    const void *hide_arg;
+
     /* Looks up a time zone, as template_hooks.zone does, with a NULL arg. If NULL, only UTC exists.
      */
     struct zone *(*zone)(void *arg, struct str name);

@@ -32,6 +32,11 @@ static bool read_secret(void *fs, struct str path, struct buf *out, struct err *
     return fs_read_file(fs, path, SECRET_FILE_BYTES_MAX, out, err);
 }
 
+static struct str hide_variables(const void *variables, struct arena *arena, struct str message)
+{
+    return config_variables_hide(variables, arena, message);
+}
+
 /* Also computes the delivery hash, which must cover exactly the texts that were parsed. */
 static bool parse_templates(struct compiled_config *compiled, struct fs *fs, struct err *err)
 {
@@ -190,18 +195,22 @@ struct compiled_config *compiled_config_new(struct config *config,
                                    .read_file = read_secret,
                                    .read_file_arg = options->fs,
                                    .environment = env_get,
+                                   .hide = hide_variables,
+                                   .hide_arg = &config->variables,
                                    .zone = zones_hook,
                                    .local_zone = config->local_zone };
         ok = build_routes(compiled, err) &&
              (options->routing_only || load_receivers(compiled, options, err));
     }
     if (!ok) {
+        config_variables_hide_in_error(&config->variables, err);
         compiled_config_release(compiled);
         return NULL;
     }
 
     if (!options->routing_only && !options->is_checked) {
         const struct config_review_options review = { .reviews = CONFIG_REVIEW_ROLLBACK,
+                                                      .fs = options->fs,
                                                       .templates = compiled->templates };
         config_review(config, &review, keep_rollback_finding, compiled);
     }

@@ -27,6 +27,9 @@ static const struct flag flags[] = {
       "--config.file "
       "stays valid for Alertmanager and Prometheus. Changes take effect without a reload.",
       .placeholder = "FILE", .common = true),
+    F(BOOL, config_expand_env, "config.expand-env", "false",
+      "Replace ${NAME} and ${NAME:-default} with environment variables in the values of the "
+      "alerting sections of --config.file."),
     F(BOOL, config_check, "config.check", NULL,
       "Validate the configuration with its rule files and templates, print which components would "
       "start, and exit.",

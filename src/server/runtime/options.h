@@ -219,6 +219,7 @@ struct inactive_flag_values {
 struct options {
     struct str_list config_files; /* There is at least one. */
     struct str config_extensions_file;
+    bool config_expand_env;
     bool config_check; /* --config.check or --dry-run. */
     struct str_list enable_features;
     struct str log_level;

@@ -115,6 +115,7 @@ void secret_files_list(const struct config *config,
 }
 
 struct check {
+    const struct config *config;
     void (*report)(void *arg, struct str field, const struct err *err);
     void *arg;
 };
@@ -131,6 +132,7 @@ static void check_readable(void *arg, struct str field, struct str name)
     bool is_directory = stat(path.p, &st) == 0 && S_ISDIR(st.st_mode);
     if (is_directory || access(path.p, R_OK) != 0) {
         err_errno(&err, is_directory ? EISDIR : errno, "open %s", path.p);
+        config_variables_hide_in_error(&check->config->variables, &err);
         check->report(check->arg, field, &err);
     }
     buf_deinit(&path);
@@ -140,5 +142,5 @@ void secret_files_check(const struct config *config,
                         void (*report)(void *arg, struct str field, const struct err *err),
                         void *arg)
 {
-    secret_files_list(config, check_readable, &(struct check){ report, arg });
+    secret_files_list(config, check_readable, &(struct check){ config, report, arg });
 }

@@ -42,7 +42,7 @@ run '--coverage'
 
 mkdir monitoring
 cp alertmanager.yml rules.yml monitoring
-run 'check monitoring/'
+run 'monitoring/'
 expect '1 configuration, 1 rule file'
 
 serve

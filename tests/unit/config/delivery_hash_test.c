@@ -11,10 +11,18 @@
 #define ROUTE   "route: {receiver: r}\n"
 #define WEBHOOK "receivers: [{name: r, webhook_configs: [{url: 'http://a/'}]}]\n"
 
+/* The value of each variable is its name. */
+static struct str environment(const char *name)
+{
+    return str_c(name);
+}
+
 /* The configuration has one template file unless `name` is NULL. */
 static uint64_t hash_of(const char *text, const char *name, const char *template)
 {
-    const struct config_options options = { .path = STR("/etc/tocsin.yml") };
+    const struct config_options options = { .path = STR("/etc/tocsin.yml"),
+                                            .variables = VARIABLES_EXPANDED,
+                                            .environment = environment };
     struct config *c = NULL;
     struct err err = { 0 };
     if (!config_load(str_c(text), &options, &c, /*notices=*/NULL, &err))
@@ -34,6 +42,7 @@ static void layout_and_prometheus_settings_do_not_count(void **state)
     static const char *const texts[] = {
         "# A comment\n" WEBHOOK "route:\n  receiver: \"r\"\n",
         ROUTE WEBHOOK "global: {external_labels: {replica: b}}\n",
+        ROUTE "receivers: [{name: r, webhook_configs: [{url: 'http://${a}/'}]}]\n",
         ROUTE WEBHOOK "scrape_configs: [{job_name: j}]\n",
         ROUTE WEBHOOK "templates: [/elsewhere/*.tmpl]\n",
     };

@@ -124,24 +124,24 @@ static void invalid_scrape_job_is_rejected_with_line_number(void **state)
     (void)state;
     static const char *const cases[][3] = {
         { "", "scrape_timeout: 61s",
-          "/etc/tocsin.yml:3: scrape_configs[0]: scrape timeout greater than scrape "
+          "/etc/tocsin.yml:4: scrape_configs[0]: scrape timeout greater than scrape "
           "interval" OF_JOB },
         { "", "scrape_protocols: []",
-          "/etc/tocsin.yml:3: scrape_configs[0]: scrape_protocols cannot be empty" OF_JOB },
+          "/etc/tocsin.yml:4: scrape_configs[0]: scrape_protocols cannot be empty" OF_JOB },
         { "", "scrape_protocols: [prometheusproto]",
-          "/etc/tocsin.yml:3: scrape_configs[0]: scrape_protocols: unknown scrape protocol "
+          "/etc/tocsin.yml:4: scrape_configs[0]: scrape_protocols: unknown scrape protocol "
           "prometheusproto" SUPPORTED OF_JOB },
         { "", "scrape_protocols: [PrometheusProto, prometheusproto]",
-          "/etc/tocsin.yml:3: scrape_configs[0]: duplicated protocol in scrape_protocols, got "
+          "/etc/tocsin.yml:4: scrape_configs[0]: duplicated protocol in scrape_protocols, got "
           "[PrometheusProto "
           "prometheusproto]" OF_JOB },
         { "", "fallback_scrape_protocol: x",
-          "/etc/tocsin.yml:3: scrape_configs[0]: invalid fallback_scrape_protocol" OF_JOB
+          "/etc/tocsin.yml:4: scrape_configs[0]: invalid fallback_scrape_protocol" OF_JOB
           ": unknown scrape protocol x" SUPPORTED },
         { "metric_name_escaping_scheme: x", "",
           "/etc/tocsin.yml:3: scrape_configs[0]: unknown global" ESCAPINGS },
         { "", "metric_name_escaping_scheme: x",
-          "/etc/tocsin.yml:3: scrape_configs[0]: unknown scrape config" ESCAPINGS },
+          "/etc/tocsin.yml:4: scrape_configs[0]: unknown scrape config" ESCAPINGS },
         { LEGACY, "metric_name_escaping_scheme: allow-utf-8",
           "/etc/tocsin.yml:3: scrape_configs[0]: utf8 metric names requested but validation scheme "
           "is not set to UTF8" },

@@ -25,7 +25,7 @@
 #include <sys/stat.h>
 
 struct check_files_flags {
-    struct str_list ignored, path_maps, files;
+    struct str_list ignored, excluded, path_maps, files;
     bool strict, rollback;
 };
 
@@ -35,6 +35,10 @@ static const struct flag check_files_flags[] = {
     CTL_FLAG(STRS, struct check_files_flags, ignored, "ignore", 0, NULL,
              "Leave out the findings with this name, such as unused-receiver. Repeatable.",
              .placeholder = "NAME"),
+    CTL_FLAG(STRS, struct check_files_flags, excluded, "exclude", 0, NULL,
+             "Leave out the entries of a directory whose paths end with this pattern, such as "
+             "loki/rules or *.j2. Repeatable.",
+             .placeholder = "PATTERN"),
     CTL_FLAG(STRS, struct check_files_flags, path_maps, "path-map", 0, NULL,
              "Read the files that a configuration expects in the directory FROM from the directory "
              "TO. Repeatable.",
@@ -49,7 +53,7 @@ static const struct command_arg check_files_args[] = {
 
 static const struct {
     const char *name, *noun; /* For JSON and for the summary. */
-} kinds[FILE_OTHER] = {
+} kinds[FILE_UNCHECKED] = {
     [FILE_CONFIG] = { "configuration", "configuration" },
     [FILE_EXTENSIONS] = { "extensions", "extensions file" },
     [FILE_RULES] = { "rules", "rule file" },
@@ -59,14 +63,19 @@ static const struct {
     [FILE_SILENCES] = { "silences", "silence file" },
     [FILE_RULE_TESTS] = { "rule-tests", "rule test file" },
     [FILE_ROUTE_TESTS] = { "routing-tests", "routing test file" },
-    [FILE_UNKNOWN] = { "unknown", "unrecognized file" },
+    [FILE_UNKNOWN] = { "unknown", "unreadable file" },
 };
 
 struct file {
     struct str path, text; /* The text is empty for a file that was only referred to. */
     enum file_kind kind;
     struct str resource; /* See struct document. */
-    bool is_checked;     /* It was checked while it was read, or together with a configuration. */
+    bool is_rule_resource;
+
+    /* It was found in a directory or inside a file, so a tool may adapt it before a server loads
+     * it. */
+    bool is_source;
+    bool is_checked; /* It was checked together with a configuration. */
 };
 
 struct documents {
@@ -84,7 +93,10 @@ struct check {
     /* The files of the command line come first. */
     struct file *files;
     size_t named_count, files_count, files_capacity;
-    struct documents skipped, embedded;
+    struct documents local;    /* All whole files, without their texts. */
+    struct documents embedded; /* The parts that have a file name. */
+    enum file_origin origin;   /* Of the file that is being read. */
+    bool has_directory, has_alerting_config;
 
     struct config_finding *findings;
     size_t findings_count, findings_capacity;
@@ -92,9 +104,56 @@ struct check {
 
     /* The keys are clean paths and the texts of findings. */
     struct map read_paths, seen_files, seen_findings;
+    struct map related_paths;    /* The whole files in which something was recognized. */
+    struct map referenced_paths; /* The files that a valid configuration refers to. */
 };
 
 /* ---- Collecting ---- */
+
+/* Returns the string that starts at a line and whose key ends `field`, or NULL. `key` leads to
+ * node. */
+static const struct yaml_node *find_string(const struct yaml_node *node, struct str key,
+                                           uint32_t line, struct str field)
+{
+    if (node->kind == YAML_STRING)
+        return node->line == line && str_ends(field, key) ? node : NULL;
+
+    const struct yaml_node *found = NULL;
+    for (size_t i = 0; i < node->n && !found; i++) {
+        if (node->kind == YAML_MAPPING)
+            found = find_string(node->pairs[i].value, node->pairs[i].key->text, line, field);
+        else
+            found = find_string(node->items[i], STR("]"), line, field);
+    }
+    return found;
+}
+
+/* Makes a warning of an error that the deployment of a source file may resolve: a variable that a
+ * tool such as envsubst replaces, or a rule file that is mounted from elsewhere. */
+static void allow_for_deployment(const struct file *file, struct config_finding *finding)
+{
+    const bool is_rule_path = str_starts(finding->field, STR("rule_files["));
+    if ((!is_rule_path && !config_text_has_variable(file->text)) ||
+        str_starts(finding->message, STR("unknown key")))
+        return;
+
+    struct yaml_doc doc;
+    const bool is_parsed = yaml_parse(&doc, file->text, &(struct err){ 0 }) && doc.root;
+    const struct yaml_node *node =
+        is_parsed ? find_string(doc.root, /*key=*/STR_EMPTY, finding->line, finding->field) : NULL;
+    const struct str value = node ? node->text : STR_EMPTY;
+    const bool is_template = str_contains(value, STR("{{"));
+    if (!is_template &&
+        (config_text_has_variable(value) || config_text_has_variable(finding->message))) {
+        finding->kind = FINDING_NOT_CHECKED;
+        finding->message = STR("the value is invalid until its variable is replaced");
+        finding->remedy = NULL;
+    } else if (is_rule_path && str_starts(value, STR("/")) &&
+               str_ends(finding->message, STR("does not exist"))) {
+        finding->kind = FINDING_MISSING_FILES;
+    }
+    yaml_doc_deinit(&doc);
+}
 
 static void add_finding(void *arg, const struct config_finding *finding)
 {
@@ -107,6 +166,14 @@ static void add_finding(void *arg, const struct config_finding *finding)
     copy.message = arena_str(arena, finding->message);
     if (!fs_exists(fs_posix(), copy.file))
         copy.file = path_map_apply(&check->paths, copy.file);
+
+    /* With --config.expand-env, the server is known to load the files as they are. */
+    const bool may_be_adapted =
+        !check->ctl->flags.expand_env && copy.kind != FINDING_BLOCKS_ROLLBACK;
+    for (size_t i = 0; may_be_adapted && i < check->files_count && finding_kind_is_error(copy.kind);
+         i++)
+        if (check->files[i].is_source && str_eq(check->files[i].path, copy.file))
+            allow_for_deployment(&check->files[i], &copy);
 
     struct buf text = { 0 };
     config_finding_write(&text, &copy);
@@ -165,6 +232,7 @@ static void add_reference(void *arg, enum config_reference kind, struct str path
         .path = arena_str(arena, http_path_clean(arena, path_map_apply(&check->paths, path))),
         .kind = kind == CONFIG_REFERENCE_RULES ? FILE_RULES : FILE_TEMPLATES,
     };
+    map_put(&check->referenced_paths, file.path, check);
     if (!map_get(&check->seen_files, file.path))
         add_file(check, file);
 }
@@ -181,20 +249,34 @@ static void add_document(void *arg, const struct document *document)
     struct check *check = arg;
     if (document->key.n)
         append_document(check->ctl->arena, &check->embedded, document);
-    if (document->kind == FILE_OTHER) {
-        append_document(check->ctl->arena, &check->skipped, document);
+    if (document->kind == FILE_OTHER)
+        return;
+
+    struct document *whole = &check->local.v[check->local.n - 1];
+    map_put(&check->related_paths, whole->path, check);
+
+    /* A manifest cannot serve as the file that a configuration refers to. */
+    whole->kind = document->resource.n ? FILE_UNCHECKED : document->kind;
+
+    struct config_finding finding = { .file = document->path,
+                                      .line = document->line,
+                                      .message = document->reason };
+    if (document->kind == FILE_UNCHECKED) {
+        finding.kind = FINDING_NOT_CHECKED;
+        add_finding(check, &finding);
         return;
     }
-
-    if (document->kind == FILE_UNKNOWN)
-        add_errors(check, document->path, /*errors=*/NULL, document->error);
-    if (document->rules)
-        config_check_rule_resource(document->path, document->rules, &check->options);
-    add_file(check, (struct file){ .path = document->path,
-                                   .text = document->text,
-                                   .kind = document->kind,
-                                   .resource = document->resource,
-                                   .is_checked = document->rules != NULL });
+    if (document->kind == FILE_UNKNOWN) {
+        finding.kind = FINDING_INVALID_FILE;
+        add_finding(check, &finding);
+    }
+    add_file(check,
+             (struct file){ .path = document->path,
+                            .text = document->text,
+                            .kind = document->kind,
+                            .resource = document->resource,
+                            .is_rule_resource = document->is_rule_resource,
+                            .is_source = check->origin != FILE_NAMED || document->resource.n > 0 });
 }
 
 /* ---- Reading ---- */
@@ -218,6 +300,12 @@ static void read_file(struct check *check, struct str path, enum file_origin ori
     if (map_put(&check->read_paths, file.path, check))
         return;
 
+    check->origin = origin;
+    append_document(arena, &check->local,
+                    &(struct document){ .kind = FILE_OTHER, .path = file.path });
+    if (origin != FILE_NAMED && !file_name_is_checkable(path))
+        return;
+
     if (!ctl_read_file(check->ctl, path, &file.text, &err))
         add_unreadable(check, file.path, &err);
     else if (kind == FILE_UNKNOWN)
@@ -226,10 +314,26 @@ static void read_file(struct check *check, struct str path, enum file_origin ori
         add_file(check, file);
 }
 
+/* Returns true if a pattern of --exclude matches the last components of the path. */
+static bool is_excluded(const struct check *check, struct str path)
+{
+    struct arena *arena = check->ctl->arena;
+    for (size_t i = 0; i < check->flags->excluded.n; i++) {
+        const char *pattern =
+            arena_cstr(arena, http_path_clean(arena, check->flags->excluded.v[i]));
+        const char *clean = arena_cstr(arena, http_path_clean(arena, path));
+        for (const char *at = clean; *at; at++)
+            if ((at == clean || at[-1] == '/') && fnmatch(pattern, at, 0) == 0)
+                return true;
+    }
+    return false;
+}
+
 /* Reads the files below a directory, without hidden entries. Links to directories are not followed,
  * so the length of a path bounds the recursion. */
-static void read_directory(struct check *check, struct str directory)
+static void read_directory(struct check *check, struct str directory, enum file_origin origin)
 {
+    check->has_directory = true;
     struct arena *arena = check->ctl->arena;
     struct buf names = { 0 };
     struct err err = { 0 };
@@ -239,21 +343,16 @@ static void read_directory(struct check *check, struct str directory)
         fs_exists(fs_posix(), arena_printf(arena, "%.*s/Chart.yaml", STR_ARG(directory)));
 
     for (struct str rest = buf_view(&names), name; rest.n && str_split(&rest, '\0', &name);) {
-        if (name.p[0] == '.')
-            continue;
         const struct str path = arena_printf(arena, "%.*s/%.*s", STR_ARG(directory), STR_ARG(name));
+        if (name.p[0] == '.' || is_excluded(check, path))
+            continue;
+
         struct stat status;
-        if (is_chart && str_eq(name, STR("templates"))) {
-            const struct document chart = { .kind = FILE_OTHER,
-                                            .path = http_path_clean(arena, path),
-                                            .note =
-                                                STR("a chart; check the output of helm template") };
-            add_document(check, &chart);
-        } else if (lstat(path.p, &status) == 0 && S_ISDIR(status.st_mode)) {
-            read_directory(check, path);
-        } else if (file_name_is_checkable(name)) {
-            read_file(check, path, FILE_FOUND, FILE_UNKNOWN);
-        }
+        const bool is_in_chart = is_chart && str_eq(name, STR("templates"));
+        if (lstat(path.p, &status) == 0 && S_ISDIR(status.st_mode))
+            read_directory(check, path, is_in_chart ? FILE_IN_CHART : origin);
+        else if (stat(path.p, &status) != 0 || S_ISREG(status.st_mode))
+            read_file(check, path, origin, FILE_UNKNOWN);
     }
     buf_deinit(&names);
 }
@@ -321,53 +420,86 @@ static void run_route_tests(struct check *check, const struct config *config, st
     }
 }
 
-/* Resolves patterns of an embedded configuration with the values of the manifests in its directory.
- * Only the pod says where those are mounted, so their keys are matched with the last element of the
- * pattern. Patterns that --path-map covers are left alone. */
-static void mount_values(struct check *check, const struct file *config, struct str_list patterns,
+/* Resolves a pattern of an embedded configuration with the values of the manifests in its
+ * directory. Only the pod says where those are mounted, so their keys are matched with the last
+ * element of the pattern. A pattern that --path-map covers is left alone. */
+static void mount_values(struct check *check, const struct file *config, struct str pattern,
                          enum file_kind kind)
 {
-    for (size_t i = 0; i < patterns.n; i++) {
-        const struct str pattern = patterns.v[i];
-        const struct str name = arena_str(check->ctl->arena, fs_name_of(pattern));
-        if (!str_eq(path_map_apply(&check->paths, pattern), pattern))
-            continue;
+    struct arena *arena = check->ctl->arena;
+    pattern = http_join_dir(arena, fs_dir_of(config->path), pattern);
+    const struct str name = arena_str(arena, fs_name_of(pattern));
+    if (!str_eq(path_map_apply(&check->paths, pattern), pattern))
+        return;
 
-        /* Of several values with one key, that of the configuration's own resource comes first. */
-        for (int pass = 0; pass < 2; pass++) {
-            for (size_t k = 0; k < check->embedded.n; k++) {
-                const struct document *value = &check->embedded.v[k];
-                const bool is_near = pass == 0
-                                         ? str_eq(value->resource, config->resource)
-                                         : str_eq(fs_dir_of(value->path), fs_dir_of(config->path));
-                const bool matches = value->kind == kind && fnmatch(name.p, value->key.p, 0) == 0;
-                if (is_near && (matches || str_eq(name, value->key)))
-                    path_map_mount(&check->paths, fs_dir_of(pattern), value);
-            }
+    /* Of several values with one key, that of the configuration's own resource comes first. */
+    for (int pass = 0; pass < 2; pass++) {
+        for (size_t i = 0; i < check->embedded.n; i++) {
+            const struct document *value = &check->embedded.v[i];
+            const bool is_near = pass == 0
+                                     ? str_eq(value->resource, config->resource)
+                                     : str_eq(fs_dir_of(value->path), fs_dir_of(config->path));
+            const bool matches =
+                document_may_be(value, kind) && fnmatch(name.p, value->key.p, 0) == 0;
+            if (is_near && (matches || str_eq(name, value->key)))
+                path_map_mount(&check->paths, http_join_dir(arena, fs_dir_of(pattern), value->key),
+                               value);
+        }
+    }
+}
+
+/* Makes the files that a configuration names appear at their paths in the container. */
+static void mount_references(struct check *check, const struct file *config,
+                             const struct yaml_node *root)
+{
+    static const struct {
+        const char *key;
+        enum file_kind kind;
+    } sections[] = {
+        { "templates", FILE_TEMPLATES },
+        { "rule_files", FILE_RULES },
+        { "scrape_config_files", FILE_CONFIG },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(sections); i++) {
+        const struct yaml_node *patterns = yaml_get(root, str_c(sections[i].key));
+        for (size_t k = 0; patterns && patterns->kind == YAML_SEQUENCE && k < patterns->n; k++) {
+            const struct str pattern = arena_str(check->ctl->arena, patterns->items[k]->text);
+            if (config->resource.n)
+                mount_values(check, config, pattern, sections[i].kind);
+            path_map_mount_nearest(&check->paths, config->path, pattern, sections[i].kind,
+                                   check->local.v, check->local.n);
         }
     }
 }
 
 static void check_config(struct check *check, struct file file)
 {
+    struct yaml_doc doc;
+    if (yaml_parse(&doc, file.text, &(struct err){ 0 })) {
+        mount_references(check, &file, doc.root);
+        if (config_scope_of_tree(doc.root) & CONFIG_ALERTMANAGER)
+            check->has_alerting_config = true;
+    }
+    yaml_doc_deinit(&doc);
+
     struct notices notices;
     struct err err = { 0 };
     notices_init(&notices);
     const struct config_options options = {
-        .path = file.path, .fs = &check->paths.fs, .report = add_finding, .report_arg = check
+        .path = file.path,
+        .fs = &check->paths.fs,
+        .report = add_finding,
+        .report_arg = check,
+        .variables = file.is_source ? VARIABLES_PLACEHOLDERS : VARIABLES_LITERAL,
     };
     struct config *config = ctl_load_config_text(check->ctl, file.text, options, &notices, &err);
     take_notices(check, file.path, &notices);
 
     if (config && extend(check, config, file.path)) {
-        if (file.resource.n) {
-            mount_values(check, &file, config->templates, FILE_TEMPLATES);
-            mount_values(check, &file, config->prometheus.rule_files, FILE_RULES);
-        }
         config_check_files(config, &check->options);
-        check->paths.mounts_count = 0;
         run_route_tests(check, config, file.path);
     }
+    check->paths.mounts_count = 0;
     config_release(config);
 }
 
@@ -476,10 +608,18 @@ static void check_other(struct check *check, const struct file *file)
 {
     switch (file->is_checked ? FILE_CONFIG : file->kind) {
     case FILE_RULES:
-        config_check_rule_file(file->path, file->text, &check->options);
+        if (file->is_rule_resource)
+            config_check_rule_resource(file->path, file->text, &check->options);
+        else
+            config_check_rule_file(file->path, file->text, &check->options);
         break;
     case FILE_TEMPLATES:
         config_lint_template_file(file->path, file->text, add_finding, check);
+        if (check->options.rollback)
+            config_review_template_file(file->path, file->text, add_finding, check);
+        if (file->is_source && !map_get(&check->referenced_paths, file->path))
+            add_not_checked(check, file,
+                            STR("no valid configuration loads it, so only its syntax was checked"));
         break;
     case FILE_RULE_TESTS:
         rule_tests_check(check->ctl, file->path, file->text, add_finding, check);
@@ -501,6 +641,7 @@ static void check_other(struct check *check, const struct file *file)
         break;
     case FILE_CONFIG:
     case FILE_UNKNOWN:
+    case FILE_UNCHECKED:
     case FILE_OTHER:
     case FILE_KINDS:
         break;
@@ -528,6 +669,12 @@ static void write_count(struct buf *out, size_t count, const char *noun)
     buf_printf(out, "%zu %s%s", count, noun, count == 1 ? "" : "s");
 }
 
+/* Returns true if nothing in a whole file was recognized, and no configuration refers to it. */
+static bool is_unrelated(const struct check *check, const struct document *file)
+{
+    return !map_get(&check->related_paths, file->path) && !map_get(&check->seen_files, file->path);
+}
+
 static void print_text(const struct check *check)
 {
     struct buf *out = &check->ctl->out;
@@ -549,12 +696,20 @@ static void print_text(const struct check *check)
         write_count(out, counts[kind], kinds[kind].noun);
         separator = ", ";
     }
-    buf_c(out, check->findings_count || check->skipped.n ? ".\n\n" : ".\n");
+    buf_c(out, ".\n");
+    if (check->has_directory && !check->has_alerting_config)
+        buf_c(out, "No Alertmanager configuration was checked.\n");
 
-    /* The findings come last, where a long list of skipped manifests cannot hide them. */
-    for (size_t i = 0; i < check->skipped.n; i++)
-        buf_printf(out, "skipped: %.*s: %.*s\n", STR_ARG(check->skipped.v[i].path),
-                   STR_ARG(check->skipped.v[i].note));
+    size_t unrelated = 0;
+    for (size_t i = 0; i < check->local.n; i++)
+        unrelated += is_unrelated(check, &check->local.v[i]);
+    if (unrelated > 0) {
+        buf_c(out, "Skipped ");
+        write_count(out, unrelated, "unrelated file");
+        buf_c(out, ", which -o json lists.\n");
+    }
+
+    buf_c(out, check->findings_count ? "\n" : "");
     for (size_t i = 0; i < check->findings_count; i++)
         config_finding_write(out, &check->findings[i]);
 }
@@ -578,10 +733,11 @@ static void print_json(const struct check *check)
     jw_array_end(&writer);
 
     jw_key_array(&writer, STR("skipped"));
-    for (size_t i = 0; i < check->skipped.n; i++) {
+    for (size_t i = 0; i < check->local.n; i++) {
+        if (!is_unrelated(check, &check->local.v[i]))
+            continue;
         jw_object(&writer);
-        jw_kv(&writer, STR("path"), check->skipped.v[i].path);
-        jw_kv(&writer, STR("reason"), check->skipped.v[i].note);
+        jw_kv(&writer, STR("path"), check->local.v[i].path);
         jw_object_end(&writer);
     }
     jw_array_end(&writer);
@@ -663,27 +819,24 @@ static int check_finish(struct check *check)
     for (size_t i = 0; i < check->named_count; i++)
         check_other(check, &check->files[i]);
 
-    /* A file that was not recognized has been checked after all if a configuration refers to it. */
-    size_t skipped_count = 0;
-    for (size_t i = 0; i < check->skipped.n; i++)
-        if (!map_get(&check->seen_files, check->skipped.v[i].path))
-            check->skipped.v[skipped_count++] = check->skipped.v[i];
-    check->skipped.n = skipped_count;
-    map_deinit(&check->read_paths);
-    map_deinit(&check->seen_files);
-    map_deinit(&check->seen_findings);
-
     mem_sort(check->findings, check->findings_count, sizeof *check->findings, compare_findings);
     if (str_eq(ctl->flags.output, STR("json")))
         print_json(check);
     else
         print_text(check);
+
+    map_deinit(&check->read_paths);
+    map_deinit(&check->seen_files);
+    map_deinit(&check->seen_findings);
+    map_deinit(&check->related_paths);
+    map_deinit(&check->referenced_paths);
     return check->errors || (check->flags->strict && check->findings_count) ? 1 : 0;
 }
 
 static const struct flag check_group_flags[] = {
     CTL_FLAG(GO_DURATION, struct check_group_flags, lookback_ns, "query.lookback-delta", 0, "5m",
              "Lookback of the server's queries, which scrape intervals must be shorter than."),
+    EXPAND_ENV_FLAG,
 };
 
 static int run_check_files(struct ctl *ctl)
@@ -697,7 +850,7 @@ static int run_check_files(struct ctl *ctl)
         const struct str path = flags->files.v[i];
         struct fs_stat status;
         if (fs_posix()->stat(fs_posix(), path, &status, &(struct err){ 0 }) && status.is_dir)
-            read_directory(&check, path);
+            read_directory(&check, path, FILE_FOUND);
         else
             read_file(&check, path, FILE_NAMED, FILE_UNKNOWN);
     }
@@ -712,12 +865,11 @@ static const struct command check_files_command = {
     .values_bytes = sizeof(struct check_files_flags),
     FLAGS(check_files_flags),
     ARGS(check_files_args),
-    .help =
-        "Find errors and likely mistakes in any file.\n\n"
-        "The command recognizes configurations, rules, templates, extensions, web and access "
-        "files, silences, and tests of rules and routes, also in PrometheusRule resources, Secrets "
-        "and ConfigMaps. It follows their references and runs the tests. Each finding has a name, "
-        "a place and a remedy. The exit code is 1 if there is an error, or nothing to check.",
+    .help = "Find errors and likely mistakes in any file.\n\n"
+            "The command recognizes configurations, rules, templates, extensions, web and access "
+            "files, silences, and tests of rules and routes, also in Kubernetes manifests and the "
+            "values of Helm charts. It follows their references, runs the tests, and warns of what "
+            "it cannot check. The exit code is 1 if there is an error, or nothing to check.",
     .examples = "% check alertmanager.yml prometheus.yml\n"
                 "% check --strict --ignore=unused-receiver monitoring/\n"
                 "% check files rules.yml\n"

@@ -1,6 +1,6 @@
 /* The parts of `tocsinctl check`: check_cmd.c runs the checks and prints their findings,
- * documents.c finds what a file contains, file_kind.c recognizes it, and path_map.c resolves the
- * paths in a configuration. */
+ * documents.c finds what a file contains, values.c searches the values of charts, file_kind.c
+ * recognizes a file, and path_map.c resolves the paths in a configuration. */
 #ifndef TOCSIN_CMD_TOCSINCTL_CHECK_INT_H
 #define TOCSIN_CMD_TOCSINCTL_CHECK_INT_H
 
@@ -8,6 +8,9 @@
 #include "base/yaml/doc.h"
 #include "base/yaml/notice.h"
 #include "cmd/tocsinctl/ctl.h"
+
+/* A list for str_is_one_of(), which lives until the end of the enclosing block. */
+#define WORDS(...) ((const char *const[]){ __VA_ARGS__, NULL })
 
 /* The flags of `check` itself, which all of its subcommands accept. */
 struct check_group_flags {
@@ -24,20 +27,21 @@ enum file_kind {
     FILE_SILENCES,
     FILE_RULE_TESTS,
     FILE_ROUTE_TESTS,
-    FILE_UNKNOWN, /* It cannot be read or is not valid YAML. */
-    FILE_OTHER,   /* It belongs to another program, and is skipped. */
+    FILE_UNKNOWN,   /* It cannot be read or is not valid YAML. */
+    FILE_UNCHECKED, /* It has a configuration or rules in a form that cannot be checked. */
+    FILE_OTHER,     /* It belongs to another program, and is skipped. */
     FILE_KINDS
 };
 
 enum file_origin {
     FILE_NAMED,    /* The command line names it, so it is meant for tocsin. */
-    FILE_FOUND,    /* It is in a directory, or follows another document. */
-    FILE_EMBEDDED, /* It is a value of a Secret or a ConfigMap. */
+    FILE_FOUND,    /* It is in a directory or a manifest, or follows another document. */
+    FILE_IN_CHART, /* It is among the templates of a Helm chart. */
 };
 
 /* Recognizes a file by its name and its top-level keys. Named YAML that resembles no other kind
  * counts as a configuration, whose loader then names the unknown keys. Sets err for
- * FILE_UNKNOWN. */
+ * FILE_UNKNOWN and FILE_UNCHECKED. */
 enum file_kind file_kind_of(struct str path, struct str text, enum file_origin origin,
                             struct err *err);
 
@@ -45,25 +49,68 @@ enum file_kind file_kind_of(struct str path, struct str text, enum file_origin o
 bool file_name_is_template(struct str name);
 bool file_name_is_checkable(struct str name);
 
-/* A whole file, one of its YAML documents, or a value of a Secret or a ConfigMap in it. */
+/* Returns true if the text has the syntax of Jinja, ERB or Helm, outside of YAML comments. */
+bool text_needs_rendering(struct str text);
+
+/* Return true if a node resembles an Alertmanager configuration, a list of rules or of rule groups,
+ * or a list of scrape jobs, even with mistakes. node may be NULL. */
+bool node_is_alerting_config(const struct yaml_node *node);
+bool node_is_rule_list(const struct yaml_node *node);
+bool node_is_job_list(const struct yaml_node *node);
+
+/* A whole file, one of its YAML documents, or a part of a manifest or of the values of a chart. */
 struct document {
     enum file_kind kind;
-    struct str path; /* For a value, it has the form "secret.yaml:7[key]", with the key's line. */
-    struct str key, resource; /* Empty except for a value. The latter identifies its resource. */
-    struct str text; /* Empty lines replace any earlier documents, which keeps the line numbers. */
-    struct str note; /* Why FILE_OTHER is skipped. */
-    const struct err *error;       /* Why FILE_UNKNOWN cannot be parsed. It is in the arena. */
-    const struct yaml_node *rules; /* The spec of a PrometheusRule, which has no text, or NULL. */
+    struct str
+        path; /* For a string value, it has the form "secret.yaml:7[key]", with the key's line. */
+    struct str key;      /* The file name of a part, if it has one. */
+    struct str resource; /* Identifies the YAML document of a part. Otherwise it is empty. */
+    struct str
+        text; /* Except in a string value, everything has the line that it has in the file. */
+    bool is_rule_resource; /* The text is the spec of a PrometheusRule. */
+    struct str reason;     /* Why the kind is FILE_UNKNOWN or FILE_UNCHECKED. */
+    uint32_t line;         /* The line that `reason` concerns, or 0. */
 };
 
-/* The strings live as long as the arena and the input. `rules` is valid only during the call. */
+/* The strings live as long as the arena and the input. */
 typedef void document_fn(void *arg, const struct document *document);
 
-/* Calls `visit` at least once, for each part of the file. It performs no I/O. */
+/* Calls `visit` for each part of the file that may concern tocsin. It performs no I/O. */
 void documents_visit(struct arena *arena, struct str path, struct str text, enum file_origin origin,
                      document_fn *visit, void *arg);
 
-/* A value of a Secret or a ConfigMap that appears as a file. */
+/* The state of documents_visit(). */
+struct document_walk {
+    struct arena *arena;
+    struct str path;
+    struct str resource;    /* The place of the current resource, as in "file.yaml:7". */
+    size_t extracted_bytes; /* The size of the parts so far. */
+    bool is_nested;         /* The tree was parsed from a string value. */
+    document_fn *visit;
+    void *arg;
+};
+
+/* Visits a tree as a document. `part` has its kind, and may have a key. */
+void documents_visit_tree(struct document_walk *walk, struct document part,
+                          const struct yaml_node *tree);
+
+/* Visits the string value of a pair. It is recognized by its contents if `kind` is FILE_UNKNOWN. */
+void documents_visit_string(struct document_walk *walk, const struct yaml_pair *pair,
+                            enum file_kind kind);
+
+/* Visits the parts of a Kubernetes resource. Returns false if the node is not one. */
+bool documents_visit_resource(struct document_walk *walk, const struct yaml_node *resource);
+
+/* Reports a part as FILE_UNCHECKED. `reason` must be static or in the arena. */
+void documents_visit_unchecked(const struct document_walk *walk, uint32_t line, const char *reason);
+
+/* Visits the configurations, rules and templates in the values of a chart. root may be NULL. */
+void chart_values_visit(struct document_walk *walk, const struct yaml_node *root);
+
+/* Reports the configurations and rules in any other tree as FILE_UNCHECKED. */
+void chart_values_report(struct document_walk *walk, const struct yaml_node *root);
+
+/* A document that appears as a file. */
 struct path_mount {
     struct str path, document_path, text;
 };
@@ -82,9 +129,20 @@ struct path_map {
 MUST_CHECK bool path_map_init(struct path_map *map, struct arena *arena, struct str_list texts,
                               struct err *err);
 
-/* Makes a value appear under its key in a directory, unless another one is mounted there. The map
- * borrows the document's strings. No file may be open. */
-void path_map_mount(struct path_map *map, struct str directory, const struct document *document);
+/* Makes a document appear at a path, unless another one is mounted there. The map borrows the
+ * document's strings. No file may be open. */
+void path_map_mount(struct path_map *map, struct str path, const struct document *document);
+
+/* Returns true if a wildcard that stands for files of this kind should match the document, although
+ * it is in another directory. */
+bool document_may_be(const struct document *document, enum file_kind kind);
+
+/* Mounts the files that a pattern of the configuration at config_path most likely means, unless it
+ * matches a file already. `files` are the whole files of the check, and `kind` is the expected
+ * kind. The files nearest to the configuration win, and then those whose paths share the longest
+ * suffix with the pattern. Their texts are read from the disk. No file may be open. */
+void path_map_mount_nearest(struct path_map *map, struct str config_path, struct str pattern,
+                            enum file_kind kind, const struct document *files, size_t files_count);
 
 /* Returns the local path for a path of a configuration, or the path of the document that is mounted
  * there. The longest FROM that matches applies. */

@@ -1,9 +1,15 @@
-/* Implements --path-map. A configuration often names directories that exist only in the container
- * of the server, whereas a repository has their files elsewhere, or in Kubernetes manifests. */
+/* Implements --path-map and the search for files that replaces it. A configuration often names
+ * directories that exist only in the container of the server, whereas a repository has their files
+ * elsewhere, or in Kubernetes manifests. */
 #include "cmd/tocsinctl/check/check_int.h"
 
+#include "base/glob.h"
+#include "base/map.h"
 #include "base/url/url.h"
+#include "io/http/client_config.h"
 #include "io/os/fs_posix.h"
+
+#include <fnmatch.h>
 
 static struct path_mount *find_mount(const struct path_map *map, struct str path)
 {
@@ -14,10 +20,8 @@ static struct path_mount *find_mount(const struct path_map *map, struct str path
     return NULL;
 }
 
-void path_map_mount(struct path_map *map, struct str directory, const struct document *document)
+void path_map_mount(struct path_map *map, struct str path, const struct document *document)
 {
-    const struct str path =
-        arena_printf(map->arena, "%.*s/%.*s", STR_ARG(directory), STR_ARG(document->key));
     if (find_mount(map, path))
         return;
     ARENA_RESERVE(map->arena, map->mounts, map->mounts_capacity, map->mounts_count + 1);
@@ -44,6 +48,108 @@ struct str path_map_apply(const struct path_map *map, struct str path)
     return arena_printf(map->arena, "%.*s%.*s", STR_ARG(best->value),
                         STR_ARG(str_from(path, best->name.n)));
 }
+
+/* ---- Finding the files of a pattern ---- */
+
+/* How well a local file fits a pattern. */
+struct fit {
+    size_t nearness;   /* The number of directories that it shares with the configuration. */
+    size_t components; /* The number of final path components that match. */
+    struct str pattern_head, local_head; /* What precedes those components. */
+};
+
+/* Removes the last component of *path and returns it. The slash before it remains. */
+static struct str take_component(struct str *path)
+{
+    if (str_ends(*path, STR("/")))
+        path->n--;
+    const size_t slash = str_rfind_byte(*path, '/');
+    const struct str component = str_from(*path, slash == STR_NPOS ? 0 : slash + 1);
+    path->n -= component.n;
+    return component;
+}
+
+static struct fit fit_of(struct str config_path, struct str pattern, struct str local)
+{
+    struct fit fit = { .pattern_head = pattern, .local_head = local };
+    for (size_t i = 0; i < config_path.n && i < local.n && config_path.p[i] == local.p[i]; i++)
+        fit.nearness += local.p[i] == '/';
+
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    while (pattern.n > 0 && local.n > 0) {
+        const char *wanted = arena_cstr(&arena, take_component(&pattern));
+        if (fnmatch(wanted, arena_cstr(&arena, take_component(&local)), 0) != 0)
+            break;
+        fit.components++;
+        fit.pattern_head = pattern;
+        fit.local_head = local;
+    }
+    arena_deinit(&arena);
+    return fit;
+}
+
+bool document_may_be(const struct document *document, enum file_kind kind)
+{
+    if (kind == FILE_TEMPLATES && document->kind == FILE_OTHER)
+        return str_ends(document->key.n ? document->key : document->path, STR(".tmpl"));
+    return document->kind == kind && kind != FILE_CONFIG;
+}
+
+/* Returns true if the fit is evidence enough. A name such as *.yml alone says nothing. */
+static bool is_plausible(struct fit fit, struct str pattern, const struct document *file,
+                         enum file_kind kind)
+{
+    const bool is_relative = !str_starts(pattern, STR("/"));
+    if (fit.components == 0 || file->kind == FILE_UNCHECKED ||
+        (is_relative && fit.pattern_head.n > 0))
+        return false;
+    if (fit.components > 1 || str_eq(fs_name_of(pattern), fs_name_of(file->path)))
+        return true;
+    return document_may_be(file, kind);
+}
+
+void path_map_mount_nearest(struct path_map *map, struct str config_path, struct str pattern,
+                            enum file_kind kind, const struct document *files, size_t files_count)
+{
+    const struct str base = fs_dir_of(config_path);
+    const struct str full_pattern = http_join_dir(map->arena, base, pattern);
+    struct buf matches = { 0 };
+    const bool is_missing =
+        glob_list(&map->fs, full_pattern, &matches, &(struct err){ 0 }) && matches.n == 0;
+    buf_deinit(&matches);
+    if (!is_missing || !str_eq(path_map_apply(map, full_pattern), full_pattern))
+        return;
+
+    pattern = http_path_clean(map->arena, pattern);
+    struct fit best = { 0 };
+    for (size_t i = 0; i < files_count; i++) {
+        const struct fit fit = fit_of(config_path, pattern, files[i].path);
+        const bool is_better = fit.nearness == best.nearness ? fit.components > best.components
+                                                             : fit.nearness > best.nearness;
+        if (is_better && is_plausible(fit, pattern, &files[i], kind))
+            best = fit;
+    }
+
+    for (size_t i = 0; i < files_count && best.components > 0; i++) {
+        struct document file = files[i];
+        const struct fit fit = fit_of(config_path, pattern, file.path);
+        if (fit.components != best.components || !str_eq(fit.local_head, best.local_head) ||
+            !is_plausible(fit, pattern, &file, kind))
+            continue;
+
+        struct buf text = { 0 };
+        const bool is_read =
+            fs_read_file(fs_posix(), file.path, YAML_BYTES_MAX, &text, &(struct err){ 0 });
+        file.text = arena_str_take(map->arena, &text);
+        const struct str path = arena_printf(map->arena, "%.*s%.*s", STR_ARG(fit.pattern_head),
+                                             STR_ARG(str_from(file.path, fit.local_head.n)));
+        if (is_read)
+            path_map_mount(map, http_join_dir(map->arena, base, path), &file);
+    }
+}
+
+/* ---- The file system ---- */
 
 /* The interface is the first member of the map. */
 static const struct path_map *map_of(const struct fs *fs)
@@ -98,20 +204,23 @@ static bool mapped_read(struct fs *fs, struct fs_file *file, uint64_t at, void *
     return true;
 }
 
-/* Returns true if values are mounted in the directory. Appends their names unless out is NULL. */
+/* Returns true if documents are mounted below the directory. Appends the names of its entries that
+ * lead to them, unless out is NULL. */
 static bool list_mounts(const struct path_map *map, struct str directory, struct buf *out)
 {
-    bool found = false;
+    struct map names = { 0 };
     directory = http_path_clean(map->arena, directory);
     for (size_t i = 0; i < map->mounts_count; i++) {
-        if (!str_eq(fs_dir_of(map->mounts[i].path), directory))
-            continue;
-        found = true;
-        if (out) {
-            buf_str(out, fs_name_of(map->mounts[i].path));
-            buf_byte(out, '\0');
+        for (struct str path = map->mounts[i].path; path.n > 1; path = fs_dir_of(path)) {
+            if (str_eq(fs_dir_of(path), directory) && !map_put(&names, fs_name_of(path), &names) &&
+                out) {
+                buf_str(out, fs_name_of(path));
+                buf_byte(out, '\0');
+            }
         }
     }
+    const bool found = names.count > 0;
+    map_deinit(&names);
     return found;
 }
 
@@ -124,11 +233,13 @@ static bool mapped_stat(struct fs *fs, struct str path, struct fs_stat *stat, st
     return true;
 }
 
-/* As in a container, mounted values hide the other contents of their directory. */
 static bool mapped_list(struct fs *fs, struct str path, struct buf *out, struct err *err)
 {
-    return list_mounts(map_of(fs), path, out) ||
-           fs_posix()->list(fs_posix(), path_map_apply(map_of(fs), path), out, err);
+    const bool exists = fs_posix()->list(fs_posix(), path_map_apply(map_of(fs), path), out, err);
+    if (!list_mounts(map_of(fs), path, out))
+        return exists;
+    *err = (struct err){ 0 };
+    return true;
 }
 
 static struct str without_final_slashes(struct str path)

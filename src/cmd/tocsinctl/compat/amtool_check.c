@@ -20,6 +20,7 @@ static const struct flag amtool_check_config_flags[] = {
              "Run \"tocsinctl check --strict\" instead."),
     CTL_FLAG(BOOL, struct amtool_check_flags, rollback, "rollback", 0, NULL,
              "Run \"tocsinctl check --strict --rollback\" instead."),
+    EXPAND_ENV_FLAG,
 };
 static const struct command_arg amtool_check_config_args[] = {
     ARG(struct amtool_check_flags, files, "file", /*repeated=*/true,

@@ -1,8 +1,10 @@
 /* The subcommand `backtest`. It starts a backtest on the server, polls it and prints its report. */
 #include "cmd/tocsinctl/commands_int.h"
+#include "cmd/tocsinctl/config/config_int.h"
 
 #include "base/minmax.h"
 #include "base/url/url.h"
+#include "base/yaml/position.h"
 #include "io/os/clock_io.h"
 
 #include <poll.h>
@@ -26,6 +28,7 @@ static const struct flag backtest_flags[] = {
              "Proposed routing configuration. The default is that of the server."),
     CTL_FLAG(BOOL, struct backtest_flags, all_rules, "all-rules", 0, "false",
              "Also replay the loaded groups that the rule file does not replace."),
+    EXPAND_ENV_FLAG,
 };
 static const struct command_arg backtest_args[] = {
     ARG(struct backtest_flags, rule_file, "rule-file", /*repeated=*/false,
@@ -92,6 +95,23 @@ static bool add_file(struct ctl *ctl, struct buf *form, const char *name, struct
     return text.n > 0 || err_set(&ctl->err, ERR_INVALID, "%.*s is empty", STR_ARG(path));
 }
 
+/* Expands the variables here, because a request must not be able to read those of the server. */
+static bool add_config(struct ctl *ctl, struct buf *form, struct str path)
+{
+    if (path.n == 0 || !ctl->flags.expand_env)
+        return add_file(ctl, form, "config", path);
+
+    const struct config_options options = { .path = path };
+    struct config *config = ctl_load_config_file(ctl, options, /*notices=*/NULL, &ctl->err);
+    if (!config)
+        return false;
+    struct buf text = { 0 };
+    yaml_write_at_lines(&text, config->root);
+    http_form_add(form, "config", arena_str_take(ctl->arena, &text));
+    config_release(config);
+    return true;
+}
+
 static bool build_form(struct ctl *ctl, const struct backtest_flags *flags, struct buf *form)
 {
     struct go_time end = { .t = clock_wall() };
@@ -103,7 +123,7 @@ static bool build_form(struct ctl *ctl, const struct backtest_flags *flags, stru
     buf_printf(form, "start=%.3f&end=%.3f&all_rules=%s", (double)start_ms / 1000,
                (double)end_ms / 1000, flags->all_rules ? "true" : "false");
     return add_file(ctl, form, "rules", flags->rule_file) &&
-           add_file(ctl, form, "config", flags->config_file);
+           add_config(ctl, form, flags->config_file);
 }
 
 /* ---- Printing ---- */

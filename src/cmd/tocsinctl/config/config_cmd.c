@@ -19,14 +19,22 @@
 
 /* ---- Loading ---- */
 
-struct config *ctl_load_config_text(struct ctl *ctl, struct str text, struct config_options options,
-                                    struct notices *notices, struct err *err)
+static struct config *load_text(struct ctl *ctl, struct str text, struct config_options options,
+                                struct notices *notices, struct err *err)
 {
     struct config *config = NULL;
     options.matcher_mode = ctl->matcher_mode;
     options.local_zone = zones_get(STR("Local"));
     options.environment = env_get;
     return config_load(text, &options, &config, notices, err) ? config : NULL;
+}
+
+struct config *ctl_load_config_text(struct ctl *ctl, struct str text, struct config_options options,
+                                    struct notices *notices, struct err *err)
+{
+    if (ctl->flags.expand_env)
+        options.variables = VARIABLES_EXPANDED;
+    return load_text(ctl, text, options, notices, err);
 }
 
 struct config *ctl_load_config_file(struct ctl *ctl, struct config_options options,
@@ -45,6 +53,8 @@ bool ctl_parse_templates(const struct config *config, struct err *err)
     for (size_t i = 0; ok && i < config->templates.n; i++)
         ok = template_files_parse(set, fs_posix(), config->templates.v[i], err);
     template_set_release(set);
+    if (!ok)
+        config_variables_hide_in_error(&config->variables, err);
     return ok;
 }
 
@@ -124,7 +134,7 @@ static const struct command config_show_command = {
 struct config *ctl_load_config_dump(struct ctl *ctl, struct str dump, struct str extensions)
 {
     const struct config_options options = { .path = STR(""), .fs = fs_posix() };
-    struct config *config = ctl_load_config_text(ctl, dump, options, /*notices=*/NULL, &ctl->err);
+    struct config *config = load_text(ctl, dump, options, /*notices=*/NULL, &ctl->err);
     if (config && !config_extend(config, &(struct config_input){ .text = extensions }, &ctl->err)) {
         config_release(config);
         return NULL;
@@ -141,6 +151,9 @@ struct config *ctl_load_running_config(struct ctl *ctl)
     const struct str original = js_copy(ctl->arena, js_at(status, "config"), "original");
     const struct str extensions = js_copy(ctl->arena, js_at(status, "config"), "extensions");
     json_decref(status);
+    if (str_starts(original, STR(CONFIG_PLACEHOLDERS_COMMENT)))
+        ctl_warn(ctl, STR("the server hides the values of environment variables, so this result "
+                          "uses placeholders for them"));
     return ctl_load_config_dump(ctl, original, extensions);
 }
 
@@ -351,6 +364,7 @@ static const struct flag routes_flags[] = {
              "Read the routes from this file, not from the server."),
     CTL_FLAG(EXISTING_FILE, struct config_file_flags, extensions_file, "config.extensions-file", 0,
              NULL, "Add this extensions file to --config.file."),
+    EXPAND_ENV_FLAG,
 };
 
 static const struct command routes_command = {

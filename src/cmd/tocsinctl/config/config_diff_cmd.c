@@ -30,6 +30,7 @@ struct diff_flags {
 static const struct flag config_diff_flags[] = {
     CTL_FLAG(EXISTING_FILE, struct diff_flags, extensions_file, "config.extensions-file", 0, NULL,
              "Extensions file that you plan to load. The default is that of the server."),
+    EXPAND_ENV_FLAG,
 };
 static const struct command_arg config_diff_args[] = {
     ARG(struct diff_flags, input_file, "new-file", /*repeated=*/false,

@@ -167,6 +167,7 @@ static const struct flag receiver_test_flags[] = {
              "Present the alert as resolved."),
     CTL_FLAG(STRS, struct receiver_test_flags, annotations, "annotation", 0, NULL,
              "Annotation of the alert. Repeatable.", .placeholder = "NAME=VALUE"),
+    EXPAND_ENV_FLAG,
 };
 static const struct command_arg receiver_test_args[] = {
     ARG(struct receiver_test_flags, receiver, "receiver", /*repeated=*/false,
