@@ -37,6 +37,7 @@ nav:
   - guides/migrate-from-alertmanager.md
   - guides/migrate-from-prometheus.md
   - tutorials/first-alert.md
+  - tutorials/slack.md
   - tutorials/three-hosts.md
   - install/helm.md
   - install/kube-prometheus-stack.md
