@@ -3,6 +3,7 @@
 #include "gossip/pull_io.h"
 
 #include "base/crypto/aead.h"
+#include "base/crypto/ids.h"
 #include "base/mem.h"
 #include "base/num.h"
 #include "gossip/packet_int.h"
@@ -76,7 +77,11 @@ static void finish_pull(struct pull *pull)
         if (node.state != GOSSIP_ALIVE && node.state != GOSSIP_SUSPECT)
             continue;
         pulled.members_count++;
-        pulled.members_hash += str_hash(node.name, node.incarnation);
+
+        /* A generated name changes at each start. With a fixed name only the incarnation does,
+         * which also increases whenever a slow member refutes a suspicion. */
+        const bool is_generated = ulid_text_valid(node.name);
+        pulled.members_hash += str_hash(node.name, is_generated ? 0 : node.incarnation);
     }
     pull->puller->options.done(pull->puller->options.arg, &pulled, /*err=*/NULL);
     pull_free(pull);

@@ -12,7 +12,7 @@
 struct gossip_pulled {
     struct str state;      /* For gossip_full_state_next(). It has not been validated. */
     size_t members_count;  /* The number of members that are alive or suspect. */
-    uint64_t members_hash; /* Covers their names and incarnations, in any order. */
+    uint64_t members_hash; /* Changes when a member joins, leaves or restarts. */
 };
 
 struct gossip_puller_options {
