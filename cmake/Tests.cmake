@@ -161,6 +161,7 @@ register_simulation(compactor_sim           5     30   30        300       3000 
 register_simulation(alert_engine_sim        40    1000 300       5000      50000)
 register_simulation(gossip_sim              20    300  50        2000      10000 --nodes 5)
 register_simulation(rules_sim               10    50   20        200       5000  --jobs 1)
+register_simulation(shadow_sim              0     1    1         20        200   --jobs 1)
 register_simulation(tsdb_model              1     3    3         20        200)
 register_simulation(tsdb_model.cuts         0     1    1         4         100   --cuts)
 if(BUILD_KIND STREQUAL "release")

@@ -613,18 +613,17 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [summary, result, conclusion, scope, since, pending, receivers, verdicts, gaps]
+                required: [result, headline, notes, since, pending, receivers, differences, gaps]
                 properties:
-                  summary: {type: string, description: The numbers of incidents as text.}
                   result: {type: string, enum: [match, different, unknown]}
-                  conclusion: {type: string, description: The result as text.}
-                  scope: {type: string, description: What the result does not cover.}
+                  headline: {type: string, description: The result as text.}
+                  notes: {type: array, items: {type: string}, description: What the result leaves out.}
                   since: {$ref: "#/components/schemas/Time"}
                   lastPollAt: {$ref: "#/components/schemas/Time"}
-                  pending: {type: integer, description: Notifications without a verdict.}
+                  pending: {type: integer, description: Notified incidents that are not counted yet.}
                   receivers:
                     type: array
-                    description: Incidents by the side that notified, from the start of the hour of since.
+                    description: Comparable incidents by the side that notified, from the start of the hour of since.
                     items:
                       type: object
                       properties:
@@ -632,23 +631,21 @@ paths:
                         both: {type: integer}
                         onlyProduction: {type: integer}
                         onlyShadow: {type: integer}
-                        late: {type: integer, description: The incidents of both sides that the shadow notified late.}
-                  verdicts:
+                  differences:
                     type: array
-                    description: The notifications by verdict, from the worst to the best.
+                    description: The differences by kind.
                     items:
                       type: object
                       properties:
-                        name: {type: string, enum: [error, extra, missing, late, unknown, explained, matching]}
+                        kind: {type: string, enum: [error, missing, extra, timers]}
                         title: {type: string}
                         count: {type: integer}
                         causes:
-                          description: The latest findings, grouped by their side and reason.
+                          description: The latest findings, grouped by their reason.
                           type: array
                           items:
                             type: object
                             properties:
-                              side: {type: string, enum: [production, shadow, both], description: The side that notified.}
                               reason: {type: string}
                               findings:
                                 type: array
@@ -659,7 +656,7 @@ paths:
                                     receiver: {type: string}
                                     integration: {type: string}
                                     groupKey: {type: string}
-                                    alert: {type: string}
+                                    alert: {type: string, description: "The labels of the alert, or else of its group, as matchers."}
                   gaps:
                     type: array
                     description: The periods that were not observed.

@@ -289,7 +289,6 @@ struct dispatch_alert_row {
     uint32_t silenced_by_count;
     bool stale;
     bool inhibited;
-    bool was_postponed; /* An escalation step has been postponed in this incident. */
 };
 struct dispatch_group_row {
     const struct route *route;

@@ -148,9 +148,6 @@ static void set_row(struct view_builder *builder, size_t i, struct alert_slot *s
     row->stale = alert_slot_state(slot, builder->now) == ALERT_STALE;
     row->stale_until = slot->stale_until;
     row->no_data_since = row->stale ? alert_reports_no_data_since(slot->reports) : 0;
-    row->was_postponed = false;
-    for (size_t k = 0; k < slot->reports->incident.routes_count; k++)
-        row->was_postponed |= slot->reports->incident.routes[k].postponed_step != 0;
 
     row->inhibited_by = 0;
     row->inhibited =

@@ -1,135 +1,186 @@
-/* The state of the comparison. compare.c records it, judge.c and timers.c derive verdicts from
- * it, and incidents.c counts the incidents. */
+/* The state of the comparison. compare.c records the log entries and sample.c the alerts.
+ * incidents.c and timers.c apply the rules. A time of 0 means that the event has not happened. */
 #ifndef TOCSIN_SHADOW_COMPARE_INT_H
 #define TOCSIN_SHADOW_COMPARE_INT_H
 
 #include "base/map.h"
 #include "shadow/compare.h"
 
-/* An event can take one poll to be fetched, one to be sampled, and a poll may be late. */
-enum { LAG_POLLS = 3 };
+/* The time within which a sender repeats its alerts to a server that has just started. Prometheus
+ * needs up to two minutes with its default settings. */
+enum { RESEND_MS = 150 * 1000 };
 
-/* One log entry of one side. */
+/* The latest log entry of one side. */
 struct logged {
-    struct logged *previous; /* The next older entry of the same side and timeline, or NULL. */
     wall_ms at, expires_at;
-    struct shadow_route route;
-    bool is_initial; /* It is from before the first poll. */
-    bool is_pending;
-    size_t firing_count, resolved_count;
-    uint64_t hashes[]; /* The firing and then the resolved alerts. Each part is sorted. */
+    uint64_t *firing; /* Sorted. */
+    size_t firing_count;
 };
 
-/* The entries for one group and integration. */
-struct timeline {
-    struct buf key;
-    struct buf group_key, receiver, integration;
-    uint64_t group; /* A hash of the receiver and the group key. */
-    struct logged *latest[SIDES];
+/* The log of one group and integration. */
+struct integration_log {
+    struct integration_log *next;
+    struct buf type; /* For example "webhook". */
+    uint32_t index;
+    struct logged latest[SIDES];
+
+    /* For timers.c: production's entries in the current group_interval. */
+    wall_ms interval_began_at;
+    size_t interval_entries;
+    int64_t frequent_lead;
 };
 
-/* A state that lasts until the next change. Before its first change, an alert has the state 0. */
-struct state_change {
-    wall_ms at;
-    unsigned state;
+/* The state of an alert in one group of the shadow. Of several routes, the greatest applies. */
+enum sampled_state {
+    SAMPLED_ABSENT, /* It is unknown, stale or routed elsewhere, or it has ended and is muted. */
+    SAMPLED_RESOLVED,
+    SAMPLED_MUTED,
+    SAMPLED_FIRING, /* It fires and is not muted. */
+};
+
+struct alert_sample {
+    enum sampled_state state;
+    wall_ms starts_at;        /* According to the sender. It identifies the incident. */
+    wall_ms notifiable_at;    /* The latest time at which it may have fired without being muted. */
+    const char *muted_reason; /* A static sentence, or NULL if the alert is not muted. */
+};
+
+/* The latest incident of one alert in one group. */
+struct incident {
+    uint64_t hash; /* labels_nflog_hash() */
+
+    /* The input of the next step. */
+    struct alert_sample sample;
+    bool has_new_entry[SIDES];
+
+    enum sampled_state state;
+    wall_ms state_since, starts_at, notifiable_at;
+    const char *muted_reason; /* The latest one. */
+    wall_ms notified_at;      /* The latest entry of either side that lists the alert as firing. */
+    wall_ms agreed_at;        /* The latest step at which both logs had the current state. */
+    wall_ms impossible_at;    /* A notification by production that rule 4 has yet to decide. */
+
+    /* These start again with each incident. */
+    struct incident_result {
+        bool was_notified[SIDES];
+        bool needs_resolution; /* Its latest firing outlasted the window, so rule 3 applies. */
+        bool is_counted, has_finding;
+    } result;
+};
+
+struct group_timers {
+    int64_t wait_ms, interval_ms, repeat_ms;
+};
+
+/* A group key and a receiver that either side uses. */
+struct compared_group {
+    struct buf receiver, key;
+    struct integration_log *logs;
+    struct map64 incidents; /* By the hash of the alert. */
+
+    /* NULL unless the current step has routed an alert here. It points into the view. */
+    const struct notify_receiver *configured;
+
+    /* The shadow's settings. Until an alert is routed here, they are those of the root route. */
+    struct group_timers timers;
+    uint64_t route_hash; /* Of the route's ID, or 0 if no route or several routes lead here. */
+    wall_ms timers_changed_at;
+
+    /* For timers.c. */
+    wall_ms active_at;  /* When one of its alerts last fired or was reported. */
+    wall_ms created_at; /* The first sample after its latest creation. */
+    struct group_creation {
+        wall_ms after;     /* The sample before that, or 0 once group_wait has been checked. */
+        wall_ms starts_at; /* The earliest start of its alerts. */
+        wall_ms notified_at[SIDES];
+    } creation;
+    uint64_t example; /* An alert that production has notified. */
+    wall_ms entry_at; /* An entry of production whose life has yet to be checked. */
+    int64_t entry_life_ms;
+};
+
+/* A route of an alert, and the group to which it leads. */
+struct routed_group {
+    const struct route *route;
+    struct compared_group *group;
 };
 
 struct tracked_alert {
-    wall_ms began_at, updated_at, sampled_at;
-    wall_ms first_began_at; /* The earliest began_at of any sample. */
-    wall_ms postponed_at;   /* The last sample that had was_postponed, or 0. */
-    wall_ms active_at;      /* The last sample that found it firing, stale or newly started. */
-    bool is_builtin;
-    struct buf labels, destinations;
-    uint64_t *groups; /* The timeline.group hash of each of its destinations. */
-    size_t groups_count, groups_capacity;
-    struct state_change *changes; /* Oldest first, and never empty. */
-    size_t changes_count, changes_capacity;
-};
+    struct buf labels, receivers; /* As text, for findings. */
+    uint64_t sampled_step;
+    wall_ms starts_at, sampled_at;
+    bool was_firing, is_builtin;
 
-struct period {
-    wall_ms from, to; /* Both are included. */
-};
-
-struct period_list {
-    struct period *v; /* Oldest first. */
-    size_t n, capacity;
-};
-
-/* A period in which a group of the shadow had firing alerts, whether muted or not. */
-struct activity {
-    struct activity *previous; /* The group's previous period, or NULL. */
-    wall_ms began_at;          /* The start of its first alert, according to the sender. */
-    struct period sampled;
-    wall_ms reported_at; /* The last report of a resolved alert before the next activity, or 0. */
+    /* These are valid only if the latest step has sampled the alert. */
+    struct routed_group *destinations;
+    size_t destinations_count;
 };
 
 struct shadow_compare {
     struct shadow_compare_options options;
-    struct map timelines;    /* By the key of the notification log. */
-    struct map64 alerts;     /* By hash. */
-    struct map64 paged;      /* The state of incidents.c, by receiver and alert. */
-    struct map64 activities; /* Maps timeline.group to the latest struct activity. */
-    wall_ms stepped_at;
-    size_t logged_bytes;
-    int64_t flush_ms_max; /* The largest flush_ms of any entry so far. */
+    struct map64 groups;                         /* By a hash of the receiver and the group key. */
+    struct map64 alerts;                         /* By labels_nflog_hash(). */
+    struct int_map64 wait_leads, interval_leads; /* For timers.c, by route_hash. */
+    size_t unsampled_count; /* The incidents that are known only from log entries. */
 
-    wall_ms first_poll_at, polled_at; /* 0 before the first successful poll. */
+    struct route_tree *routes; /* Retained. NULL before the first step. */
+    wall_ms reloaded_at;
+    uint64_t step; /* The number of the current step, from 1. */
+    wall_ms now, previous_step_at;
+
+    wall_ms first_poll_at, polled_at;
+    wall_ms observed_since; /* The end of the latest gap. */
+    wall_ms polling_since;  /* The first poll, or the latest that followed an interruption. */
+    wall_ms members_changed_at;
     struct buf poll_error;
     size_t members_count; /* The largest number so far. */
     uint64_t members_hash;
-    struct period_list gaps;
-    struct period_list restarts; /* A member of production may have lacked alerts. */
 };
 
-/* The strings are static or belong to the arena that was passed to shadow_judge(). */
-struct judgement {
-    enum shadow_verdict verdict;
-    const char *reason;
-    const struct tracked_alert *alert; /* May be NULL. */
-};
+/* ---- compare.c ---- */
 
-/* Returns true if two entries list the same alerts. */
-bool shadow_same_alerts(const struct logged *a, const struct logged *b);
+/* Return the tolerance and a group's window, which internals/shadow.md defines. */
+int64_t shadow_tolerance_ms(const struct shadow_compare *compare);
+int64_t shadow_window_ms(const struct shadow_compare *compare, const struct compared_group *group);
 
-/* Returns true if the entry, which may be NULL, lists the alert as firing. */
-bool shadow_lists_firing(const struct logged *entry, uint64_t hash);
+/* Return the record, which is created if necessary and belongs to the comparison. */
+struct compared_group *shadow_group_of(struct shadow_compare *compare, struct str receiver,
+                                       struct str key);
+struct incident *shadow_incident_of(struct compared_group *group, uint64_t hash);
 
-/* Returns true if a period of the list overlaps with `period`. */
-bool shadow_periods_overlap(const struct period_list *list, struct period period);
+/* Adds the names of the group, the integration and the alert to a finding, and reports it. log is
+ * NULL if the finding applies to the whole receiver. */
+void shadow_emit_finding(const struct shadow_compare *compare, const struct compared_group *group,
+                         const struct integration_log *log, uint64_t hash,
+                         struct shadow_finding finding);
 
-/* Returns the verdict on an entry of `side` that has no equal on the other side. */
-struct judgement shadow_judge(const struct shadow_compare *compare, const struct timeline *timeline,
-                              enum shadow_side side, const struct logged *entry,
-                              struct arena *arena);
+/* ---- sample.c ---- */
 
-enum timer_evidence {
-    TIMERS_BETWEEN_FLUSHES,  /* The other side may have had no flush while the alert waited. */
-    TIMERS_FLUSH_NEAR_END,   /* Its flush was due within the sampling delay of the wait's end. */
-    TIMERS_FLUSH_WAS_DUE,    /* With the shadow's settings, the other side had to flush. */
-    TIMERS_SHORTER_WAIT,     /* Production notified before the shadow's group_wait had passed. */
-    TIMERS_EARLY_FLUSH,      /* Production notified that early, but its group may be older. */
-    TIMERS_FREQUENT_FLUSHES, /* Production flushed twice within the shadow's group_interval. */
-    TIMERS_UNKNOWN,
-};
+/* Sets incident.sample for every alert of the view in each of its groups. */
+void shadow_sample_alerts(struct shadow_compare *compare, const struct dispatch_view *view,
+                          const struct silence_view *silences);
 
-/* Checks whether the group timers explain why `side` notified of an alert in `entry` and the other
- * side did not. `waiting` is the period in which the alert was firing and not muted, without a
- * notification from the other side. */
-enum timer_evidence shadow_check_timers(const struct shadow_compare *compare,
-                                        const struct timeline *timeline, enum shadow_side side,
-                                        const struct logged *entry, struct period waiting);
+/* ---- incidents.c ---- */
 
-/* Notes which alerts the latest entry of a side adds and removes, and reports an incident of which
- * both sides have now notified. */
-void shadow_incidents_add_entry(struct shadow_compare *compare, struct str receiver,
-                                enum shadow_side side, const struct logged *entry);
+/* Consumes the input of an incident, applies the rules, and adds the incident to *progress if it is
+ * undecided. Returns false if its record is no longer needed. */
+bool shadow_incident_step(const struct shadow_compare *compare, const struct compared_group *group,
+                          struct incident *incident, struct shadow_progress *progress);
 
-/* Reports the incidents of which only one side has notified, if their window ended by
- * known_until. */
-void shadow_incidents_count(const struct shadow_compare *compare, wall_ms known_until);
+/* ---- timers.c ---- */
 
-/* Forgets the incidents that began before the horizon and are over. */
-void shadow_incidents_age(struct shadow_compare *compare, wall_ms horizon);
+/* Records that an alert of the group, which began at starts_at, fired or was reported at
+ * active_at. */
+void shadow_timers_add_alert(const struct shadow_compare *compare, struct compared_group *group,
+                             wall_ms starts_at, wall_ms active_at);
+
+/* Examines a new entry, before it replaces the latest one of its side in log. */
+void shadow_timers_add_entry(struct shadow_compare *compare, struct compared_group *group,
+                             struct integration_log *log, enum shadow_side side,
+                             const struct nflog_entry *entry);
+
+/* Reports the differences in the group's timers that are now certain. Returns false if the group
+ * has been inactive for so long that its next alert would create it again. */
+bool shadow_timers_step(struct shadow_compare *compare, struct compared_group *group);
 
 #endif

@@ -1,145 +1,326 @@
-/* Counts the incidents of which each side notified a receiver.
+/* Applies the four rules of docs/developers/internals/shadow.md to an incident, and counts it.
  *
- * Verdicts compare notifications, which two sides may divide differently. This file asks only when
- * a receiver first got an alert as firing, through any group and integration. An incident begins
- * when one side lists the alert. It is counted when the other side does too, or when the window has
- * ended, and it lasts until neither side lists the alert. If the other side follows after the
- * window, the count is corrected. */
+ * Each side flushes a group at least once in a window, whatever the phase of its timer. If the
+ * state of an alert has not changed for that long, both logs must therefore have shown that state.
+ * No rule depends on when a flush happened. */
 #include "shadow/compare_int.h"
 
 #include "base/mem.h"
 #include "base/minmax.h"
 
-struct paged_alert {
-    uint64_t hash;
-    enum shadow_side first_side; /* The side whose entry began the incident. */
-    wall_ms first_at[SIDES];     /* 0 if the side has not notified. */
-    size_t listings[SIDES];      /* The number of latest entries that have the alert as firing. */
+#include <stdlib.h>
+
+/* An incident and its context. */
+struct subject {
+    const struct shadow_compare *compare;
+    const struct compared_group *group;
+    struct incident *incident;
+    const struct tracked_alert *alert; /* NULL if the shadow does not have it. */
     int64_t window_ms;
-    bool is_counted;
-    bool is_one_sided; /* It was reported as notified by only one side. */
-    size_t receiver_length;
-    char receiver[];
 };
 
-static bool is_listed(const struct paged_alert *paged)
+static bool is_listed(const struct subject *subject, const struct logged *entry)
 {
-    return paged->listings[SIDE_PRODUCTION] > 0 || paged->listings[SIDE_SHADOW] > 0;
+    return entry->firing_count > 0 &&
+           bsearch(&subject->incident->hash, entry->firing, entry->firing_count,
+                   sizeof *entry->firing, mem_compare_u64);
 }
 
-/* Returns true if the other side may have notified unnoticed, or had no chance to. */
-static bool is_unobserved(const struct shadow_compare *compare, const struct paged_alert *paged)
+/* Returns true if the incident has a notification that the report covers. */
+static bool was_notified(const struct subject *subject)
 {
-    const wall_ms at = paged->first_at[paged->first_side];
-    if (!map64_get(&compare->alerts, paged->hash) && at < compare->first_poll_at + SHADOW_RESEND_MS)
-        return true;
-    return shadow_periods_overlap(&compare->gaps, (struct period){ at, at + paged->window_ms });
+    const bool *by = subject->incident->result.was_notified;
+    const bool is_builtin = subject->alert && subject->alert->is_builtin;
+    return by[SIDE_PRODUCTION] || (by[SIDE_SHADOW] && !is_builtin);
 }
 
-static void count_incident(const struct shadow_compare *compare, struct paged_alert *paged)
+/* Returns true if the alert has kept its state for a whole observed window after `from`. */
+static bool is_steady_since(const struct subject *subject, wall_ms from)
 {
-    const struct tracked_alert *alert = map64_get(&compare->alerts, paged->hash);
-    const bool by_both = paged->first_at[SIDE_PRODUCTION] && paged->first_at[SIDE_SHADOW];
-    paged->is_counted = true;
-    if (!by_both && ((alert && alert->is_builtin) || is_unobserved(compare, paged)))
+    from = max_i64(from, subject->incident->state_since);
+    from = max_i64(from, subject->compare->observed_since);
+    from = max_i64(from, subject->group->timers_changed_at);
+    return from + subject->window_ms <= subject->compare->polled_at;
+}
+
+/* ---- Results ---- */
+
+static void count_once(const struct subject *subject, enum shadow_outcome outcome, wall_ms at)
+{
+    const struct shadow_compare_options *options = &subject->compare->options;
+    if (subject->incident->result.is_counted)
         return;
+    subject->incident->result.is_counted = true;
+    options->incident(options->arg,
+                      &(struct shadow_incident){ .receiver = buf_view(&subject->group->receiver),
+                                                 .outcome = outcome,
+                                                 .at = at });
+}
 
-    const int64_t later_ms = paged->first_at[SIDE_SHADOW] - paged->first_at[SIDE_PRODUCTION];
-    struct shadow_incident incident = {
-        .receiver = str_of(paged->receiver, paged->receiver_length),
-        .side = by_both ? SIDE_BOTH : paged->first_side,
-        .at = paged->first_at[paged->first_side],
-        .is_late = by_both && later_ms > shadow_compare_window_ms(compare, /*flush_ms=*/0),
+/* Reports that only `side` sent a notification, at the time `at`. log may be NULL. */
+static void report_difference(const struct subject *subject, const struct integration_log *log,
+                              enum shadow_side side, wall_ms at, struct str reason)
+{
+    if (subject->incident->result.has_finding)
+        return;
+    subject->incident->result.has_finding = true;
+
+    const bool is_extra = side == SIDE_SHADOW;
+    count_once(subject, is_extra ? SHADOW_ONLY_SHADOW : SHADOW_ONLY_PRODUCTION, at);
+    shadow_emit_finding(subject->compare, subject->group, log, subject->incident->hash,
+                        (struct shadow_finding){ .kind = is_extra ? SHADOW_EXTRA : SHADOW_MISSING,
+                                                 .at = at,
+                                                 .reason = reason });
+}
+
+/* Counts an incident that no rule has decided, and prepares the record for the next one. */
+static void finish_incident(const struct subject *subject)
+{
+    struct incident *incident = subject->incident;
+    enum shadow_outcome outcome = SHADOW_OTHER_BOTH;
+    if (!incident->result.was_notified[SIDE_SHADOW])
+        outcome = SHADOW_OTHER_PRODUCTION;
+    else if (!incident->result.was_notified[SIDE_PRODUCTION])
+        outcome = SHADOW_OTHER_SHADOW;
+
+    if (was_notified(subject) && !incident->impossible_at)
+        count_once(subject, outcome, incident->notified_at);
+    incident->result = (struct incident_result){ 0 };
+}
+
+/* ---- Rules 1 to 3 ---- */
+
+/* Returns true if the logs of an integration must follow the alert's current state. */
+static bool is_compared(const struct subject *subject, const struct integration_log *log)
+{
+    const bool is_firing = subject->incident->state == SAMPLED_FIRING;
+    const struct notify_receiver *receiver = subject->group->configured;
+    for (size_t i = 0; i < receiver->n; i++) {
+        const struct notify_integration *integration = &receiver->v[i];
+        if (integration->idx == log->index &&
+            str_eq(str_c(integration->name), buf_view(&log->type)))
+            return is_firing || (integration->send_resolved && !integration->resolves_muted);
+    }
+
+    /* The shadow lacks the integration. That matters only if production still uses it. */
+    const wall_ms configured_at =
+        max_i64(subject->compare->first_poll_at, subject->compare->reloaded_at);
+    return is_firing && log->latest[SIDE_PRODUCTION].at > configured_at;
+}
+
+/* Checks that both logs show that the alert is firing (rule 1) or has ended (rule 3). Returns true
+ * if they agree for every integration. */
+static bool compare_logs(const struct subject *subject)
+{
+    static const char *const firing_reasons[SIDES] = {
+        [SIDE_PRODUCTION] =
+            "The alert was firing and not muted, but the shadow did not notify. The "
+            "integration has an error or is absent from the shadow's configuration.",
+        [SIDE_SHADOW] =
+            "Only the shadow had the alert notified as firing. Production muted it, routed "
+            "it elsewhere, did not have it, has longer timers, or failed to deliver it.",
     };
-    incident.was_counted_for[paged->first_side] = paged->is_one_sided;
-    paged->is_one_sided = !by_both;
-    compare->options.incident(compare->options.arg, &incident);
-}
+    static const char *const resolved_reasons[SIDES] = {
+        [SIDE_PRODUCTION] = "The shadow did not send the resolution.",
+        [SIDE_SHADOW] = "Production did not send the resolution.",
+    };
+    struct incident *incident = subject->incident;
+    const bool is_firing = incident->state == SAMPLED_FIRING;
+    bool both_have_state = false;
 
-/* Returns true if a notification by `side` belongs to a later incident than `paged`. */
-static bool is_over(const struct shadow_compare *compare, const struct paged_alert *paged,
-                    enum shadow_side side)
-{
-    const struct tracked_alert *alert = map64_get(&compare->alerts, paged->hash);
-    return !is_listed(paged) && (paged->is_counted || paged->first_at[side] ||
-                                 (alert && alert->began_at > paged->first_at[paged->first_side]));
-}
+    for (const struct integration_log *log = subject->group->logs; log; log = log->next) {
+        if (!is_compared(subject, log))
+            continue;
+        const bool production_has_state =
+            is_listed(subject, &log->latest[SIDE_PRODUCTION]) == is_firing;
+        const bool shadow_has_state = is_listed(subject, &log->latest[SIDE_SHADOW]) == is_firing;
+        both_have_state |= production_has_state && shadow_has_state;
+        if (production_has_state == shadow_has_state)
+            continue;
 
-static void add_listing(struct shadow_compare *compare, struct str receiver, enum shadow_side side,
-                        const struct logged *entry, uint64_t hash)
-{
-    const uint64_t key = str_hash(receiver, hash);
-    struct paged_alert *paged = map64_get(&compare->paged, key);
-    if (!paged) {
-        paged = mem_alloc(sizeof *paged + receiver.n);
-        *paged =
-            (struct paged_alert){ .hash = hash, .first_side = side, .receiver_length = receiver.n };
-        if (receiver.n > 0)
-            memcpy(paged->receiver, receiver.p, receiver.n);
-        compare->logged_bytes += sizeof *paged + receiver.n;
-        (void)map64_put(&compare->paged, key, paged);
-    } else if (is_over(compare, paged, side)) {
-        if (!paged->is_counted)
-            count_incident(compare, paged);
-        paged->first_at[SIDE_PRODUCTION] = 0;
-        paged->first_at[SIDE_SHADOW] = 0;
-        paged->is_counted = false;
-        paged->is_one_sided = false;
-        paged->first_side = side;
+        const enum shadow_side side = shadow_has_state ? SIDE_SHADOW : SIDE_PRODUCTION;
+        const char *reason = is_firing ? firing_reasons[side] : resolved_reasons[side];
+        const wall_ms differs_since = max_i64(incident->agreed_at, incident->state_since);
+        if (is_steady_since(subject, differs_since))
+            report_difference(subject, log, side, differs_since, str_c(reason));
+        return false;
     }
 
-    paged->listings[side]++;
-    paged->is_counted |= entry->is_initial;
-    paged->window_ms =
-        max_i64(paged->window_ms, shadow_compare_window_ms(compare, entry->route.flush_ms));
-    if (!paged->first_at[side])
-        paged->first_at[side] = entry->at;
-    if ((!paged->is_counted || paged->is_one_sided) && paged->first_at[SIDE_PRODUCTION] &&
-        paged->first_at[SIDE_SHADOW])
-        count_incident(compare, paged);
+    if (both_have_state)
+        incident->agreed_at = subject->compare->now;
+    return both_have_state;
 }
 
-void shadow_incidents_add_entry(struct shadow_compare *compare, struct str receiver,
-                                enum shadow_side side, const struct logged *entry)
+/* Checks that neither side has repeated the alert while the other's repeat is overdue (rule 2). */
+static void compare_repeats(const struct subject *subject)
 {
-    const struct logged *previous = entry->previous;
-    if (entry->route.kind == SHADOW_ROUTE_DERIVED)
+    static const char *const reasons[SIDES] = {
+        [SIDE_PRODUCTION] = "The shadow did not repeat the notification.",
+        [SIDE_SHADOW] = "Production did not repeat the notification. Compare repeat_interval.",
+    };
+    for (const struct integration_log *log = subject->group->logs; log; log = log->next) {
+        const wall_ms production_at = log->latest[SIDE_PRODUCTION].at;
+        const wall_ms shadow_at = log->latest[SIDE_SHADOW].at;
+        const enum shadow_side later = shadow_at > production_at ? SIDE_SHADOW : SIDE_PRODUCTION;
+        const wall_ms due_at = min_i64(production_at, shadow_at) + subject->group->timers.repeat_ms;
+        const struct logged *entry = &log->latest[later];
+        if (entry->at >= due_at && is_steady_since(subject, due_at) && is_listed(subject, entry) &&
+            is_compared(subject, log))
+            report_difference(subject, log, later, entry->at, str_c(reasons[later]));
+    }
+}
+
+static void check_firing(const struct subject *subject)
+{
+    struct incident_result *result = &subject->incident->result;
+    result->needs_resolution = is_steady_since(subject, /*from=*/0);
+    if (!compare_logs(subject) || !result->needs_resolution)
         return;
 
-    for (size_t i = 0; previous && i < previous->firing_count; i++) {
-        struct paged_alert *paged =
-            map64_get(&compare->paged, str_hash(receiver, previous->hashes[i]));
-        if (paged && paged->listings[side] > 0 && !shadow_lists_firing(entry, previous->hashes[i]))
-            paged->listings[side]--;
-    }
-    for (size_t i = 0; i < entry->firing_count; i++)
-        if (entry->hashes[i] != nflog_no_alert && !shadow_lists_firing(previous, entry->hashes[i]))
-            add_listing(compare, receiver, side, entry, entry->hashes[i]);
+    if (result->was_notified[SIDE_PRODUCTION] && result->was_notified[SIDE_SHADOW])
+        count_once(subject, SHADOW_BOTH, subject->incident->notified_at);
+    compare_repeats(subject);
 }
 
-void shadow_incidents_count(const struct shadow_compare *compare, wall_ms known_until)
+/* ---- Rule 4 ---- */
+
+/* Appends why the shadow could not notify the alert through this group. */
+static void explain_impossible(const struct subject *subject, struct buf *reason)
 {
-    struct paged_alert *paged;
-    for (size_t cursor = 0; (paged = map64_next(&compare->paged, &cursor)) != NULL;)
-        if (!paged->is_counted &&
-            paged->first_at[paged->first_side] + paged->window_ms <= known_until)
-            count_incident(compare, paged);
+    const struct tracked_alert *alert = subject->alert;
+    if (!alert) {
+        buf_c(reason,
+              "The shadow did not receive an alert of the group with these labels. Check that "
+              "every sender lists the shadow.");
+    } else if (subject->incident->muted_reason) {
+        buf_c(reason, subject->incident->muted_reason);
+    } else if (subject->incident->starts_at) {
+        buf_c(reason,
+              "The alert was not firing in the shadow. Check that its sender lists the shadow.");
+    } else {
+        buf_printf(
+            reason,
+            "The shadow uses another receiver, route or grouping. It routes the alert to %.*s.",
+            STR_ARG(buf_view(&alert->receivers)));
+    }
 }
 
-void shadow_incidents_age(struct shadow_compare *compare, wall_ms horizon)
+/* Returns true if no gap can explain a notification that production sent at the time `at`. */
+static bool was_flush_observed(const struct subject *subject, wall_ms at)
 {
-    struct map64 kept = { 0 };
-    struct paged_alert *paged;
-    for (size_t cursor = 0; (paged = map64_next(&compare->paged, &cursor)) != NULL;) {
-        /* An entry goes on listing an alert whose resolution was muted. */
-        const bool may_continue = is_listed(paged) && map64_get(&compare->alerts, paged->hash);
-        if (may_continue || paged->first_at[paged->first_side] >= horizon) {
-            (void)map64_put(&kept, map64_key_at(&compare->paged, cursor), paged);
-            continue;
-        }
-        compare->logged_bytes -= sizeof *paged + paged->receiver_length;
-        mem_free(paged);
+    const struct shadow_compare *compare = subject->compare;
+    wall_ms flushed_after = at - shadow_tolerance_ms(compare);
+    if (subject->alert && subject->alert->starts_at <= at)
+        flushed_after = max_i64(flushed_after, subject->alert->starts_at);
+
+    /* A restarted member may fail to mute an alert, but it has the same senders and routes. */
+    if (subject->incident->muted_reason)
+        return flushed_after >= compare->observed_since;
+    return flushed_after >= compare->polling_since;
+}
+
+/* Checks that the shadow could have notified the alert within a window of production. */
+static void check_possible(const struct subject *subject)
+{
+    const struct shadow_compare *compare = subject->compare;
+    struct incident *incident = subject->incident;
+    const wall_ms at = incident->impossible_at;
+    if (incident->notifiable_at >= at - subject->window_ms) {
+        incident->impossible_at = 0;
+        return;
     }
-    map64_deinit(&compare->paged);
-    compare->paged = kept;
+
+    const bool may_still_arrive =
+        !subject->alert && compare->now < compare->first_poll_at + RESEND_MS;
+    if (compare->polled_at < at + subject->window_ms || may_still_arrive)
+        return;
+
+    struct buf reason = { 0 };
+    explain_impossible(subject, &reason);
+    report_difference(subject, /*log=*/NULL, SIDE_PRODUCTION, at, buf_view(&reason));
+    buf_deinit(&reason);
+    incident->impossible_at = 0;
+}
+
+/* ---- Steps ---- */
+
+/* Applies the sample and then the new entries, which may belong to an incident that it begins. */
+static void consume_input(const struct subject *subject)
+{
+    struct incident *incident = subject->incident;
+    const struct alert_sample sample = incident->sample;
+    incident->sample = (struct alert_sample){ 0 };
+
+    const bool has_recurred = incident->starts_at && sample.starts_at > incident->starts_at;
+    if (has_recurred)
+        finish_incident(subject);
+    if (has_recurred || sample.state != incident->state)
+        incident->state_since = subject->compare->now;
+    incident->state = sample.state;
+    incident->starts_at = max_i64(incident->starts_at, sample.starts_at);
+    incident->notifiable_at = max_i64(incident->notifiable_at, sample.notifiable_at);
+    if (sample.muted_reason || sample.notifiable_at)
+        incident->muted_reason = sample.muted_reason;
+
+    if (incident->has_new_entry[SIDE_PRODUCTION] && !incident->impossible_at &&
+        was_flush_observed(subject, incident->notified_at))
+        incident->impossible_at = incident->notified_at;
+    for (size_t side = 0; side < SIDES; side++) {
+        incident->result.was_notified[side] |= incident->has_new_entry[side];
+        incident->has_new_entry[side] = false;
+    }
+}
+
+/* Returns true if no further notification can belong to the incident. */
+static bool is_over(const struct subject *subject)
+{
+    const struct incident *incident = subject->incident;
+    if (incident->state == SAMPLED_FIRING || incident->state == SAMPLED_MUTED ||
+        incident->impossible_at)
+        return false;
+
+    /* Only production's log shows the end of an alert that the shadow does not have here. */
+    if (incident->starts_at == 0)
+        for (const struct integration_log *log = subject->group->logs; log; log = log->next)
+            if (is_listed(subject, &log->latest[SIDE_PRODUCTION]))
+                return false;
+
+    const wall_ms changed_at = max_i64(incident->state_since, incident->notifiable_at);
+    const wall_ms known_until =
+        max_i64(subject->compare->polled_at, subject->compare->observed_since);
+    return changed_at + subject->window_ms <= known_until;
+}
+
+bool shadow_incident_step(const struct shadow_compare *compare, const struct compared_group *group,
+                          struct incident *incident, struct shadow_progress *progress)
+{
+    const struct subject subject = { .compare = compare,
+                                     .group = group,
+                                     .incident = incident,
+                                     .alert = map64_get(&compare->alerts, incident->hash),
+                                     .window_ms = shadow_window_ms(compare, group) };
+    const bool is_sampled = incident->sample.starts_at != 0;
+    consume_input(&subject);
+    if (incident->impossible_at)
+        check_possible(&subject);
+
+    /* A side drops a resolved alert without a notification if a flush finds it muted. */
+    if (incident->state == SAMPLED_FIRING && was_notified(&subject))
+        check_firing(&subject);
+    else if (incident->state == SAMPLED_RESOLVED && incident->result.needs_resolution)
+        incident->result.needs_resolution = !compare_logs(&subject);
+    else
+        incident->result.needs_resolution = false;
+
+    if (is_over(&subject)) {
+        finish_incident(&subject);
+        return is_sampled;
+    }
+    if (was_notified(&subject) && !incident->result.is_counted) {
+        const wall_ms undecided_since =
+            max_i64(incident->notified_at, compare->now - subject.window_ms);
+        progress->pending++;
+        progress->compared_until = min_i64(progress->compared_until, undecided_since);
+    }
+    return true;
 }

@@ -1,8 +1,8 @@
 /* Stores the report of a shadow, and converts it to JSON and to and from its file.
  *
  * The counts are kept by the minute and apart from the findings, so that a flood of notifications
- * can displace details but never a count. Each verdict has its own list of findings, so that
- * matches cannot displace differences. */
+ * can displace details but never a count. Each kind has its own list of findings, so that one
+ * kind cannot displace the others. */
 #include "shadow/report.h"
 
 #include "base/bytes.h"
@@ -11,27 +11,22 @@
 #include "base/minmax.h"
 #include "base/wire/crc.h"
 #include "base/wire/varint.h"
+#include "model/duration.h"
 
 #include <sys/queue.h>
 
-#define FILE_MAGIC "tocsin shadow report 3\n"
+#define FILE_MAGIC "tocsin shadow report 4\n"
 #define TIME_MAX   INT64_C(253402300799999) /* The end of the year 9999. */
 
-enum {
-    MINUTE_MS = 60000,
-    HOUR_MS = 3600000,
-    CRC_BYTES = 4,
-    TEXT_BYTES_MAX = 1024,
-    FINDING_TEXTS = 5
-};
-enum { DIFFERENCES_MAX = 2000, OTHER_FINDINGS_MAX = 200, GAPS_MAX = 1000 };
+enum { MINUTE_MS = 60000, HOUR_MS = 3600000, CRC_BYTES = 4, FINDING_TEXTS = 5 };
+enum { FINDINGS_MAX = 2000, GAPS_MAX = 1000 };
 enum record_type { RECORD_MINUTE = 1, RECORD_FINDING, RECORD_GAP, RECORD_TALLY };
 
 /* The limit allows for 138 receivers that are notified in every hour of the retention. */
 enum { TALLIES_MAX = 100000, RECEIVER_BYTES_MAX = 256 };
 
-/* A tally has one counter for each value of enum shadow_side, and another for late incidents. */
-enum { TALLY_LATE = SIDE_BOTH + 1, TALLY_COUNTS };
+/* A tally has one counter for each comparable outcome. */
+enum { TALLY_COUNTS = SHADOW_OTHER_BOTH };
 
 /* The incidents of one receiver in one hour. */
 struct tally {
@@ -40,15 +35,9 @@ struct tally {
     struct buf receiver;
 };
 
-static const char *const side_names[] = {
-    [SIDE_PRODUCTION] = "production",
-    [SIDE_SHADOW] = "shadow",
-    [SIDE_BOTH] = "both",
-};
-
 struct minute {
     wall_ms start;
-    uint64_t counts[SHADOW_VERDICTS];
+    uint64_t findings[SHADOW_KINDS], incidents[SHADOW_OUTCOMES];
 };
 
 struct stored_finding {
@@ -72,32 +61,19 @@ struct shadow_report {
     struct shadow_progress progress;
     struct map64 minutes; /* By their start. */
     struct map64 tallies; /* By a hash of their start and receiver. */
-    struct finding_list findings[SHADOW_VERDICTS];
+    struct finding_list findings[SHADOW_KINDS];
     struct gap gaps[GAPS_MAX];
     size_t gaps_count;
 };
 
 static const struct {
     const char *name, *title;
-} verdicts[SHADOW_VERDICTS] = {
-    [SHADOW_MATCHING] = { "matching", "Matching notifications" },
-    [SHADOW_EXPLAINED] = { "explained", "Notifications that differ for a known, harmless reason" },
-    [SHADOW_UNKNOWN] = { "unknown", "Notifications that could not be judged" },
-    [SHADOW_LATE] = { "late", "Late notifications in the shadow" },
+} kinds[SHADOW_KINDS] = {
+    [SHADOW_ERROR] = { "error", "Rendering errors" },
     [SHADOW_MISSING] = { "missing", "Missing notifications in the shadow" },
     [SHADOW_EXTRA] = { "extra", "Extra notifications in the shadow" },
-    [SHADOW_ERROR] = { "error", "Rendering errors" },
+    [SHADOW_TIMERS] = { "timers", "Different timers" },
 };
-
-struct str shadow_verdict_name(enum shadow_verdict verdict)
-{
-    return str_c(verdicts[verdict].name);
-}
-
-bool shadow_verdict_is_difference(enum shadow_verdict verdict)
-{
-    return verdict >= SHADOW_LATE;
-}
 
 /* ---- Storage ---- */
 
@@ -106,7 +82,7 @@ struct shadow_report *shadow_report_new(wall_ms now)
     struct shadow_report *report = MEM_NEW(struct shadow_report);
     report->started_at = now;
     report->progress.compared_until = now;
-    for (size_t i = 0; i < SHADOW_VERDICTS; i++)
+    for (size_t i = 0; i < SHADOW_KINDS; i++)
         TAILQ_INIT(&report->findings[i].queue);
     return report;
 }
@@ -144,7 +120,7 @@ static void drop_tallies(struct shadow_report *report, wall_ms limit)
 
 static void drop_before(struct shadow_report *report, wall_ms limit)
 {
-    for (size_t i = 0; i < SHADOW_VERDICTS; i++) {
+    for (size_t i = 0; i < SHADOW_KINDS; i++) {
         struct finding_list *list = &report->findings[i];
         while (list->count > 0 && TAILQ_FIRST(&list->queue)->finding.at < limit)
             drop_oldest_finding(list);
@@ -216,12 +192,9 @@ static struct tally *tally_of(struct shadow_report *report, wall_ms at, struct s
 void shadow_report_add_incident(struct shadow_report *report,
                                 const struct shadow_incident *incident)
 {
-    struct tally *tally = tally_of(report, incident->at, incident->receiver);
-    for (size_t side = 0; side < SIDES; side++)
-        if (incident->was_counted_for[side] && tally->counts[side] > 0)
-            tally->counts[side]--;
-    tally->counts[incident->side]++;
-    tally->counts[TALLY_LATE] += incident->is_late;
+    minute_of(report, incident->at)->incidents[incident->outcome]++;
+    if (incident->outcome < SHADOW_OTHER_BOTH)
+        tally_of(report, incident->at, incident->receiver)->counts[incident->outcome]++;
 }
 
 /* The strings of a finding, in the order of the file. */
@@ -240,7 +213,7 @@ static void store_finding(struct shadow_report *report, struct shadow_finding fi
     const struct finding_texts texts = texts_of(&finding);
     size_t text_bytes = 0;
     for (size_t i = 0; i < FINDING_TEXTS; i++) {
-        texts.v[i]->n = min_size(texts.v[i]->n, TEXT_BYTES_MAX);
+        texts.v[i]->n = min_size(texts.v[i]->n, SHADOW_TEXT_BYTES_MAX);
         text_bytes += texts.v[i]->n;
     }
 
@@ -254,8 +227,8 @@ static void store_finding(struct shadow_report *report, struct shadow_finding fi
     }
     stored->finding = finding;
 
-    /* Routes have different windows, so verdicts do not arrive in the order of time. */
-    struct finding_list *list = &report->findings[finding.verdict];
+    /* Routes have different windows, so findings do not arrive in the order of time. */
+    struct finding_list *list = &report->findings[finding.kind];
     struct stored_finding *earlier = TAILQ_LAST(&list->queue, finding_queue);
     while (earlier && earlier->finding.at > finding.at)
         earlier = TAILQ_PREV(earlier, finding_queue, link);
@@ -265,15 +238,13 @@ static void store_finding(struct shadow_report *report, struct shadow_finding fi
         TAILQ_INSERT_HEAD(&list->queue, stored, link);
     list->count++;
 
-    const size_t count_max =
-        finding.verdict >= SHADOW_UNKNOWN ? DIFFERENCES_MAX : OTHER_FINDINGS_MAX;
-    if (list->count > count_max)
+    if (list->count > FINDINGS_MAX)
         drop_oldest_finding(list);
 }
 
 void shadow_report_add(struct shadow_report *report, const struct shadow_finding *finding)
 {
-    minute_of(report, finding->at)->counts[finding->verdict]++;
+    minute_of(report, finding->at)->findings[finding->kind]++;
     store_finding(report, *finding);
 }
 
@@ -290,7 +261,7 @@ void shadow_report_add_gap(struct shadow_report *report, wall_ms from, wall_ms t
     gap->from = min_i64(gap->from, from);
     gap->to = max_i64(gap->to, to);
     buf_reset(&gap->reason);
-    buf_append(&gap->reason, reason.p, min_size(reason.n, TEXT_BYTES_MAX));
+    buf_append(&gap->reason, reason.p, min_size(reason.n, SHADOW_TEXT_BYTES_MAX));
 }
 
 void shadow_report_advance(struct shadow_report *report, wall_ms now,
@@ -316,60 +287,91 @@ wall_ms shadow_report_compared_until(const struct shadow_report *report)
 
 /* The sums of a period. */
 struct totals {
-    unsigned long long incidents[TALLY_COUNTS], notifications[SHADOW_VERDICTS];
+    unsigned long long incidents[SHADOW_OUTCOMES], findings[SHADOW_KINDS];
+    int64_t unobserved_ms;
 };
 
 static struct totals totals_since(const struct shadow_report *report, wall_ms since)
 {
     struct totals totals = { 0 };
     const struct minute *minute;
-    for (size_t cursor = 0; (minute = map64_next(&report->minutes, &cursor)) != NULL;)
-        for (size_t i = 0; minute->start >= since && i < SHADOW_VERDICTS; i++)
-            totals.notifications[i] += minute->counts[i];
+    for (size_t cursor = 0; (minute = map64_next(&report->minutes, &cursor)) != NULL;) {
+        if (minute->start < since)
+            continue;
+        for (size_t i = 0; i < SHADOW_KINDS; i++)
+            totals.findings[i] += minute->findings[i];
+        for (size_t i = 0; i < SHADOW_OUTCOMES; i++)
+            totals.incidents[i] += minute->incidents[i];
+    }
 
-    const struct tally *tally;
-    for (size_t cursor = 0; (tally = map64_next(&report->tallies, &cursor)) != NULL;)
-        for (size_t i = 0; tally->start + HOUR_MS > since && i < TALLY_COUNTS; i++)
-            totals.incidents[i] += tally->counts[i];
+    for (size_t i = 0; i < report->gaps_count; i++) {
+        const struct gap *gap = &report->gaps[i];
+        totals.unobserved_ms += max_i64(gap->to - max_i64(gap->from, since), 0);
+    }
     return totals;
 }
 
-/* Writes the result of the whole report, and the sentences that every client shows for it. */
+/* Writes the result of the whole report, and the headline that every client shows for it. */
 static void write_result(const struct totals *totals, struct json_writer *writer)
 {
-    const unsigned long long *incidents = totals->incidents;
-    enum shadow_verdict worst = SHADOW_VERDICTS - 1;
-    while (worst > SHADOW_MATCHING && totals->notifications[worst] == 0)
-        worst--;
+    const unsigned long long both = totals->incidents[SHADOW_BOTH];
+    const unsigned long long comparable =
+        both + totals->incidents[SHADOW_ONLY_PRODUCTION] + totals->incidents[SHADOW_ONLY_SHADOW];
+    unsigned long long differences = 0;
+    for (size_t i = 0; i < SHADOW_KINDS; i++)
+        differences += totals->findings[i];
 
-    const char *result = "match", *conclusion = "The notifications agree.";
-    if (shadow_verdict_is_difference(worst)) {
+    struct buf headline = { 0 };
+    const char *result = "match";
+    if (differences > 0) {
         result = "different";
-        conclusion = "The shadow differs from production.";
-    } else if (worst == SHADOW_UNKNOWN) {
+        buf_printf(&headline, "The shadow differs from production in %llu %s.", differences,
+                   differences == 1 ? "case" : "cases");
+        if (comparable > both)
+            buf_printf(&headline, " Both notified %llu of %llu comparable incidents.", both,
+                       comparable);
+    } else if (both == 0) {
         result = "unknown";
-        conclusion = "The result is unknown, because some notifications could not be judged.";
-    } else if (totals->notifications[SHADOW_MATCHING] == 0 && incidents[SIDE_BOTH] == 0) {
-        result = "unknown";
-        conclusion = "The result is unknown, because no notification has matched yet.";
-    } else if (incidents[SIDE_PRODUCTION] || incidents[SIDE_SHADOW] || incidents[TALLY_LATE]) {
-        conclusion = "The notifications agree, except where a known, harmless reason applies, such "
-                     "as the phase of the group timers.";
+        buf_c(&headline, "The result is unknown, because no incident was comparable yet.");
+    } else if (both == 1) {
+        buf_c(&headline, "Both notified the only comparable incident.");
+    } else {
+        buf_printf(&headline, "Both notified all %llu comparable incidents.", both);
     }
-
-    struct buf summary = { 0 };
-    buf_printf(&summary,
-               "Incidents notified: %llu by both sides, %llu only by production, %llu only by the "
-               "shadow. The shadow was late for %llu.",
-               incidents[SIDE_BOTH], incidents[SIDE_PRODUCTION], incidents[SIDE_SHADOW],
-               incidents[TALLY_LATE]);
-    jw_kv(writer, STR("summary"), buf_view(&summary));
     jw_kv(writer, STR("result"), str_c(result));
-    jw_kv(writer, STR("conclusion"), str_c(conclusion));
-    jw_kv(writer, STR("scope"),
-          STR("This does not cover message texts, secrets, destinations or send_resolved. "
-              "`tocsinctl shadow report --production.url=URL` also compares the configurations."));
-    buf_deinit(&summary);
+    jw_kv(writer, STR("headline"), buf_view(&headline));
+    buf_deinit(&headline);
+}
+
+/* Writes the sentences that state what the result leaves out. */
+static void write_notes(const struct totals *totals, struct json_writer *writer)
+{
+    const unsigned long long both = totals->incidents[SHADOW_OTHER_BOTH];
+    const unsigned long long production = totals->incidents[SHADOW_OTHER_PRODUCTION];
+    const unsigned long long shadow = totals->incidents[SHADOW_OTHER_SHADOW];
+    struct buf note = { 0 };
+    jw_key_array(writer, STR("notes"));
+    if (both || production || shadow) {
+        buf_printf(&note,
+                   "Other incidents were not observed or depend on the phase of the group timers, "
+                   "as between any two "
+                   "Alertmanagers. Of these %llu, production notified %llu and the shadow %llu.",
+                   both + production + shadow, both + production, both + shadow);
+        jw_str(writer, buf_view(&note));
+    }
+    if (totals->unobserved_ms >= 1000) {
+        buf_reset(&note);
+        buf_c(&note, "A total of ");
+        duration_write(&note, totals->unobserved_ms / 1000 * 1000);
+        buf_c(&note, " was not observed and is left out.");
+        jw_str(writer, buf_view(&note));
+    }
+    jw_str(writer,
+           STR("This does not cover message texts, secrets, destinations, send_resolved or small "
+               "changes of timers. "
+               "`tocsinctl shadow report --production.url=URL` also compares the configurations."));
+    jw_array_end(writer);
+    buf_deinit(&note);
 }
 
 static int by_receiver(const void *a, const void *b)
@@ -382,10 +384,9 @@ static void write_receiver(const struct tally *sum, struct json_writer *writer)
 {
     jw_object(writer);
     jw_kv(writer, STR("name"), buf_view(&sum->receiver));
-    jw_kv_u64(writer, STR("both"), sum->counts[SIDE_BOTH]);
-    jw_kv_u64(writer, STR("onlyProduction"), sum->counts[SIDE_PRODUCTION]);
-    jw_kv_u64(writer, STR("onlyShadow"), sum->counts[SIDE_SHADOW]);
-    jw_kv_u64(writer, STR("late"), sum->counts[TALLY_LATE]);
+    jw_kv_u64(writer, STR("both"), sum->counts[SHADOW_BOTH]);
+    jw_kv_u64(writer, STR("onlyProduction"), sum->counts[SHADOW_ONLY_PRODUCTION]);
+    jw_kv_u64(writer, STR("onlyShadow"), sum->counts[SHADOW_ONLY_SHADOW]);
     jw_object_end(writer);
 }
 
@@ -414,17 +415,10 @@ static void write_receivers(const struct shadow_report *report, wall_ms since,
     mem_free(copies);
 }
 
-static int by_cause(const struct shadow_finding *x, const struct shadow_finding *y)
-{
-    if (x->side != y->side)
-        return x->side < y->side ? -1 : 1;
-    return str_cmp(x->reason, y->reason);
-}
-
 static int by_cause_and_time(const void *a, const void *b)
 {
     const struct shadow_finding *x = a, *y = b;
-    const int order = by_cause(x, y);
+    const int order = str_cmp(x->reason, y->reason);
     return order != 0 ? order : (x->at > y->at) - (x->at < y->at);
 }
 
@@ -432,7 +426,6 @@ static void write_cause(const struct shadow_finding *findings, size_t count,
                         struct json_writer *writer)
 {
     jw_object(writer);
-    jw_kv(writer, STR("side"), str_c(side_names[findings->side]));
     jw_kv(writer, STR("reason"), findings->reason);
     jw_key_array(writer, STR("findings"));
     for (const struct shadow_finding *finding = findings; finding < findings + count; finding++) {
@@ -448,7 +441,7 @@ static void write_cause(const struct shadow_finding *findings, size_t count,
     jw_object_end(writer);
 }
 
-/* Writes the findings of one verdict, grouped by their side and reason. */
+/* Writes the findings of one kind, grouped by their reason. */
 static void write_causes(const struct finding_list *list, wall_ms since, struct json_writer *writer)
 {
     struct shadow_finding *findings = mem_alloc_array(list->count, sizeof *findings);
@@ -461,7 +454,7 @@ static void write_causes(const struct finding_list *list, wall_ms since, struct 
 
     size_t first = 0;
     for (size_t i = 1; i <= count; i++) {
-        if (i < count && by_cause(&findings[first], &findings[i]) == 0)
+        if (i < count && str_eq(findings[first].reason, findings[i].reason))
             continue;
         write_cause(&findings[first], i - first, writer);
         first = i;
@@ -476,18 +469,19 @@ void shadow_report_write_json(const struct shadow_report *report, wall_ms since,
     const struct totals totals = totals_since(report, since);
     jw_object(writer);
     write_result(&totals, writer);
+    write_notes(&totals, writer);
     jw_time(writer, STR("since"), wire_time_from_ms(max_i64(since, report->started_at)));
     if (report->progress.polled_at)
         jw_time(writer, STR("lastPollAt"), wire_time_from_ms(report->progress.polled_at));
     jw_kv_u64(writer, STR("pending"), report->progress.pending);
     write_receivers(report, since, writer);
 
-    jw_key_array(writer, STR("verdicts"));
-    for (size_t i = SHADOW_VERDICTS; i-- > 0;) {
+    jw_key_array(writer, STR("differences"));
+    for (size_t i = 0; i < SHADOW_KINDS; i++) {
         jw_object(writer);
-        jw_kv(writer, STR("name"), shadow_verdict_name((enum shadow_verdict)i));
-        jw_kv(writer, STR("title"), str_c(verdicts[i].title));
-        jw_kv_u64(writer, STR("count"), totals.notifications[i]);
+        jw_kv(writer, STR("kind"), str_c(kinds[i].name));
+        jw_kv(writer, STR("title"), str_c(kinds[i].title));
+        jw_kv_u64(writer, STR("count"), totals.findings[i]);
         jw_key_array(writer, STR("causes"));
         write_causes(&report->findings[i], since, writer);
         jw_array_end(writer);
@@ -523,8 +517,7 @@ static void encode_finding(struct buf *out, struct shadow_finding finding)
     const struct finding_texts texts = texts_of(&finding);
     uvarint_write(out, RECORD_FINDING);
     varint_write(out, finding.at);
-    uvarint_write(out, finding.verdict);
-    uvarint_write(out, finding.side);
+    uvarint_write(out, finding.kind);
     for (size_t i = 0; i < FINDING_TEXTS; i++)
         encode_text(out, *texts.v[i]);
 }
@@ -540,8 +533,10 @@ void shadow_report_encode(const struct shadow_report *report, struct buf *out)
     for (size_t cursor = 0; (minute = map64_next(&report->minutes, &cursor)) != NULL;) {
         uvarint_write(out, RECORD_MINUTE);
         varint_write(out, minute->start);
-        for (size_t i = 0; i < SHADOW_VERDICTS; i++)
-            uvarint_write(out, minute->counts[i]);
+        for (size_t i = 0; i < SHADOW_KINDS; i++)
+            uvarint_write(out, minute->findings[i]);
+        for (size_t i = 0; i < SHADOW_OUTCOMES; i++)
+            uvarint_write(out, minute->incidents[i]);
     }
 
     const struct tally *tally;
@@ -553,7 +548,7 @@ void shadow_report_encode(const struct shadow_report *report, struct buf *out)
             uvarint_write(out, tally->counts[i]);
     }
 
-    for (size_t i = 0; i < SHADOW_VERDICTS; i++)
+    for (size_t i = 0; i < SHADOW_KINDS; i++)
         for (const struct stored_finding *stored = TAILQ_FIRST(&report->findings[i].queue); stored;
              stored = TAILQ_NEXT(stored, link))
             encode_finding(out, stored->finding);
@@ -575,8 +570,11 @@ static bool decode_time(struct str *rest, wall_ms *at)
 static bool decode_minute(struct shadow_report *report, wall_ms start, struct str *rest)
 {
     struct minute *minute = minute_of(report, start);
-    for (size_t i = 0; i < SHADOW_VERDICTS; i++)
-        if (!uvarint_take(rest, &minute->counts[i]))
+    for (size_t i = 0; i < SHADOW_KINDS; i++)
+        if (!uvarint_take(rest, &minute->findings[i]))
+            return false;
+    for (size_t i = 0; i < SHADOW_OUTCOMES; i++)
+        if (!uvarint_take(rest, &minute->incidents[i]))
             return false;
     return true;
 }
@@ -596,14 +594,11 @@ static bool decode_tally(struct shadow_report *report, wall_ms start, struct str
 
 static bool decode_finding(struct shadow_report *report, wall_ms at, struct str *rest)
 {
-    uint64_t verdict, side;
-    if (!uvarint_take(rest, &verdict) || verdict >= SHADOW_VERDICTS || !uvarint_take(rest, &side) ||
-        side > SIDE_BOTH)
+    uint64_t kind;
+    if (!uvarint_take(rest, &kind) || kind >= SHADOW_KINDS)
         return false;
 
-    struct shadow_finding finding = { .verdict = (enum shadow_verdict)verdict,
-                                      .side = (enum shadow_side)side,
-                                      .at = at };
+    struct shadow_finding finding = { .kind = (enum shadow_kind)kind, .at = at };
     const struct finding_texts texts = texts_of(&finding);
     for (size_t i = 0; i < FINDING_TEXTS; i++)
         if (!uvarint_take_str(rest, texts.v[i]))

@@ -1,5 +1,5 @@
-/* The report of a shadow: the incidents of which each side notified, how many notifications got
- * each verdict, the latest findings, and the periods that were not observed.
+/* The report of a shadow: the incidents of which each side notified, the differences, and the
+ * periods that were not observed.
  * docs/developers/formats/shadow-report.md describes its file.
  *
  * The report does no I/O and reads no clock. One thread at a time may use it. */
@@ -13,55 +13,45 @@
 
 #define SHADOW_REPORT_FILE      "shadow-report"
 #define SHADOW_REPORT_BYTES_MAX (64u << 20)
+#define SHADOW_TEXT_BYTES_MAX   1024
 #define SHADOW_RETENTION_MS     (INT64_C(30) * 24 * 3600 * 1000)
 
-/* See internals/shadow.md. A greater value is worse. The values are stored in the file. */
-enum shadow_verdict {
-    SHADOW_MATCHING,
-    SHADOW_EXPLAINED,
-    SHADOW_UNKNOWN,
-    SHADOW_LATE, /* This verdict and the following ones are differences. */
-    SHADOW_MISSING,
-    SHADOW_EXTRA,
-    SHADOW_ERROR,
-    SHADOW_VERDICTS
+/* The kinds of differences; see internals/shadow.md. The values are stored in the file. */
+enum shadow_kind { SHADOW_ERROR, SHADOW_MISSING, SHADOW_EXTRA, SHADOW_TIMERS, SHADOW_KINDS };
+
+/* The sides that notified an incident. The values are stored in the file. */
+enum shadow_outcome {
+    SHADOW_BOTH,
+    SHADOW_ONLY_PRODUCTION,
+    SHADOW_ONLY_SHADOW,
+    SHADOW_OTHER_BOTH, /* This outcome and the following ones are not comparable. */
+    SHADOW_OTHER_PRODUCTION,
+    SHADOW_OTHER_SHADOW,
+    SHADOW_OUTCOMES
 };
-
-/* Returns the name of a verdict in the API and in metrics. */
-struct str shadow_verdict_name(enum shadow_verdict verdict);
-
-/* Returns true if the verdict makes the report fail. */
-bool shadow_verdict_is_difference(enum shadow_verdict verdict);
-
-/* The values are stored in the file. SIDE_BOTH appears only in results. */
-enum shadow_side { SIDE_PRODUCTION, SIDE_SHADOW, SIDES, SIDE_BOTH = SIDES };
 
 /* An incident of which at least one side notified a receiver. */
 struct shadow_incident {
     struct str receiver;
-    enum shadow_side side;
+    enum shadow_outcome outcome;
     wall_ms at;
-    bool is_late; /* The shadow notified after production, by more than the tolerance. */
-
-    /* True for a side that was reported as the only one to notify, before the other followed. */
-    bool was_counted_for[SIDES];
 };
 
-/* The verdict on one notification. */
+/* One difference. */
 struct shadow_finding {
-    enum shadow_verdict verdict;
-    enum shadow_side side; /* The side that notified. */
+    enum shadow_kind kind;
     wall_ms at;
-    struct str receiver, integration, group_key; /* integration has the form "webhook[0]". */
-    struct str alert;  /* The labels of the alert that the reason refers to, or empty. */
+    struct str receiver, group_key;
+    struct str integration; /* For example "webhook[0]", or empty for the whole receiver. */
+    struct str alert;  /* {name="value", ...}: the labels of the alert, or else of its group. */
     struct str reason; /* One or more sentences. */
 };
 
 /* The state of the comparison at one time. */
 struct shadow_progress {
-    wall_ms compared_until; /* All earlier notifications have a verdict. 0 before the first poll. */
+    wall_ms compared_until; /* All earlier notifications are decided. 0 before the first poll. */
     wall_ms polled_at;      /* The last successful poll of this process, or 0. */
-    size_t pending;         /* The number of notifications without a verdict. */
+    size_t pending;         /* The number of notified incidents that are not counted yet. */
 };
 
 struct shadow_report;
@@ -71,11 +61,11 @@ struct shadow_report;
 struct shadow_report *shadow_report_new(wall_ms now);
 void shadow_report_free(struct shadow_report *report);
 
-/* Counts a finding and keeps a copy, in which long texts are cut. If the verdict has too many
+/* Counts a finding and keeps a copy, in which long texts are cut. If its kind has too many
  * findings, the oldest one is dropped but stays counted. */
 void shadow_report_add(struct shadow_report *report, const struct shadow_finding *finding);
 
-/* Counts an incident for its receiver and hour. */
+/* Counts an incident in the totals and, if it is comparable, for its receiver. */
 void shadow_report_add_incident(struct shadow_report *report,
                                 const struct shadow_incident *incident);
 
@@ -92,7 +82,7 @@ void shadow_report_advance(struct shadow_report *report, wall_ms now,
 wall_ms shadow_report_compared_until(const struct shadow_report *report);
 
 /* Writes the body of GET /api/v2/tocsin/shadow, for the period that starts with the minute of
- * `since`. Incidents count from the start of its hour. */
+ * `since`. The table of receivers counts from the start of its hour. */
 void shadow_report_write_json(const struct shadow_report *report, wall_ms since,
                               struct json_writer *writer);
 

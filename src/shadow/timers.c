@@ -1,212 +1,204 @@
-/* When one side (the shadow or production) notifies of an alert and the other does so late or
- * never, the cause is either a different configuration or the timing of the flushes. This file
- * tells the two apart.
+/* Compares group_wait, group_interval and repeat_interval. The rules for incidents cannot find a
+ * longer timer in the shadow, because it also widens their window.
  *
- * A group is flushed group_wait after its first alert, and then every group_interval. Two servers
- * with equal settings flush a new group at the same time. If they created the group at different
- * times, their timers are out of phase, and a short alert can fall between two flushes of one
- * server.
- *
- * Flushes are not observed directly. The creation of a group and each notification log entry give
- * the approximate time of one flush, and the other flushes are multiples of group_interval away.
- * Production's settings are unknown, so the code assumes those of the shadow and checks whether
- * production's log entries are consistent with them. */
+ * Each check uses a fact that holds for any phase: a new group starts its timer with its first
+ * alert, a member flushes once per group_interval, and a log entry lives for two repeat
+ * intervals. */
 #include "shadow/compare_int.h"
 
 #include "base/minmax.h"
+#include "model/duration.h"
 
-/* Older Alertmanagers keep an empty group and its timer for up to this long. A sender that repeats
- * a resolution, as Prometheus does for 15 minutes, creates such a group each time. */
+/* Older Alertmanagers keep an empty group and its timer for up to this long. */
 enum { EMPTY_GROUP_MS = 30000 };
 
-/* The flushes of one group on one side, around the notification that is judged. */
-struct schedule {
-    const struct shadow_compare *compare;
-    const struct shadow_route *route;
+/* A lead is the number of observations that differ minus those that agree. The lower limit lets a
+ * change show after a long period of agreement. */
+enum { LEAD_MIN = -20, LEAD_DIFFERENT = 3 };
 
-    /* The side's newest log entry, and its entries just before and after the notification. Each may
-     * be NULL. */
-    const struct logged *latest, *before, *after;
-
-    /* The last period of firing alerts that began no later than the notification, or NULL. */
-    const struct activity *activity;
-
-    /* The time at which a repeated resolution may have recreated the group in production shortly
-     * before `activity` began (see EMPTY_GROUP_MS), or 0. */
-    wall_ms revived_at;
-};
-
-static int64_t lag_ms(const struct shadow_compare *compare)
+/* Adds an observation to *lead. Returns true if it differs, and most recent ones did. */
+static bool mostly_differs(int64_t *lead, bool differs)
 {
-    return LAG_POLLS * compare->options.poll_interval_ms;
+    *lead = differs ? min_i64(*lead + 1, LEAD_DIFFERENT) : max_i64(*lead - 1, LEAD_MIN);
+    return *lead == LEAD_DIFFERENT;
 }
 
-/* Returns the period in which the flush that produced a log entry must have started. The entry is
- * written later, after the peer wait and the delivery. */
-static struct period flush_of(const struct shadow_compare *compare, const struct logged *entry)
+/* Like mostly_differs(), for the observations of all groups of a route. */
+static bool route_mostly_differs(struct int_map64 *leads, const struct compared_group *group,
+                                 bool differs)
 {
-    const int64_t delay_ms = (int64_t)compare->members_count * compare->options.peer_timeout_ms +
-                             compare->options.poll_interval_ms;
-    return (struct period){ entry->at - delay_ms, entry->at };
+    int64_t lead = (int64_t)int_map64_get(leads, group->route_hash);
+    const bool result = mostly_differs(&lead, differs);
+    int_map64_put(leads, group->route_hash, (uint64_t)lead);
+    return result;
 }
 
-/* Returns the period in which the group's first flush must have started, assuming that the group
- * was created when `activity` began. */
-static struct period first_flush(const struct schedule *schedule, const struct activity *activity)
+/* Reports a difference, whose reason is the text followed by the shadow's setting. */
+static void report_timer(const struct shadow_compare *compare, const struct compared_group *group,
+                         wall_ms at, const char *text, int64_t setting_ms)
 {
-    const struct shadow_compare *compare = schedule->compare;
-    const int64_t wait_ms = schedule->route->wait_ms;
-    return (struct period){
-        max_i64(activity->began_at + wait_ms - compare->options.poll_interval_ms,
-                activity->sampled.from - lag_ms(compare)),
-        activity->sampled.from + wait_ms,
-    };
+    /* The two sides do not reload a changed file at the same moment. */
+    if (!group->route_hash || compare->reloaded_at > at - shadow_window_ms(compare, group))
+        return;
+
+    struct buf reason = { 0 };
+    buf_printf(&reason, "%s The shadow's is ", text);
+    duration_write(&reason, setting_ms);
+    buf_byte(&reason, '.');
+    shadow_emit_finding(
+        compare, group, /*log=*/NULL, group->example,
+        (struct shadow_finding){ .kind = SHADOW_TIMERS, .at = at, .reason = buf_view(&reason) });
+    buf_deinit(&reason);
 }
 
-static struct schedule schedule_of(const struct shadow_compare *compare,
-                                   const struct timeline *timeline, enum shadow_side side,
-                                   const struct logged *entry)
-{
-    struct schedule schedule = { .compare = compare,
-                                 .route = &entry->route,
-                                 .latest = timeline->latest[side],
-                                 .before = timeline->latest[side],
-                                 .activity = map64_get(&compare->activities, timeline->group) };
-    for (; schedule.before && schedule.before->at >= entry->at;
-         schedule.before = schedule.before->previous)
-        if (schedule.before != entry)
-            schedule.after = schedule.before;
-    while (schedule.activity && schedule.activity->previous &&
-           (schedule.activity->began_at > entry->at ||
-            schedule.activity->sampled.from > entry->at + lag_ms(compare)))
-        schedule.activity = schedule.activity->previous;
+/* ---- group_wait ---- */
 
-    const struct activity *activity = schedule.activity;
-    if (side == SIDE_PRODUCTION && activity && activity->previous &&
-        activity->previous->reported_at + entry->route.interval_ms + EMPTY_GROUP_MS >=
-            activity->began_at)
-        schedule.revived_at = activity->previous->reported_at;
-    return schedule;
+/* Returns true if a side may still have the group and its timer. */
+static bool may_exist(const struct shadow_compare *compare, const struct compared_group *group)
+{
+    return compare->now <= group->active_at + shadow_window_ms(compare, group) + EMPTY_GROUP_MS;
 }
 
-/* Returns true if the group certainly did not exist on this side before schedule->activity. */
-static bool is_new_group(const struct schedule *schedule)
+void shadow_timers_add_alert(const struct shadow_compare *compare, struct compared_group *group,
+                             wall_ms starts_at, wall_ms active_at)
 {
-    const struct shadow_compare *compare = schedule->compare;
-    const struct activity *activity = schedule->activity;
-    const struct logged *before = schedule->before;
-    if (!activity || activity->began_at < compare->first_poll_at || schedule->revived_at)
-        return false;
-
-    /* A group is deleted by the first flush that finds no firing alert. The other cluster members
-     * delete theirs after their peer wait. */
-    if (before &&
-        (before->firing_count > 0 ||
-         before->at + shadow_compare_window_ms(compare, /*flush_ms=*/0) > activity->began_at))
-        return false;
-    if (!activity->previous)
-        return true;
-    const wall_ms emptied_at = activity->previous->sampled.to;
-    const int64_t window_ms = shadow_compare_window_ms(compare, schedule->route->flush_ms);
-    return (before && before->at >= emptied_at) || emptied_at + window_ms < activity->began_at;
-}
-
-/* Returns true if the range contains a multiple of group_interval. */
-static bool has_multiple(const struct schedule *schedule, int64_t from_ms, int64_t to_ms)
-{
-    const int64_t interval_ms = max_i64(schedule->route->interval_ms, 1);
-    const int64_t remainder_ms = (to_ms % interval_ms + interval_ms) % interval_ms;
-    return to_ms - remainder_ms >= from_ms;
-}
-
-/* Returns true if a timer that fired within `known` must also have fired within `period`. */
-static bool recurs_within(const struct schedule *schedule, struct period known,
-                          struct period period)
-{
-    return has_multiple(schedule, period.from - known.from, period.to - known.to);
-}
-
-/* Returns true if, going by one of its known flushes, the side may have had no flush in
- * `period`. */
-static bool skips(const struct schedule *schedule, struct period period)
-{
-    const struct logged *neighbours[] = { schedule->before, schedule->after };
-    for (size_t i = 0; i < ARRAY_LEN(neighbours); i++)
-        if (neighbours[i] &&
-            !recurs_within(schedule, flush_of(schedule->compare, neighbours[i]), period))
-            return true;
-
-    /* The group may have been created since the last entry, and flushed without a notification. */
-    const struct period revival = { schedule->revived_at, schedule->revived_at };
-    const bool was_empty = !schedule->before || schedule->before->firing_count == 0;
-    if (was_empty && schedule->revived_at && !recurs_within(schedule, revival, period))
-        return true;
-    for (const struct activity *activity = schedule->activity; activity;
-         activity = activity->previous) {
-        const struct period first = first_flush(schedule, activity);
-        if (schedule->before && first.to < schedule->before->at)
-            break;
-        if (first.to > period.to || !recurs_within(schedule, first, period))
-            return true;
+    /* An alert that began before the group, even a resolved one, can shorten group_wait. */
+    if (active_at >= compare->previous_step_at) {
+        if (!may_exist(compare, group)) {
+            group->creation.after = compare->previous_step_at;
+            group->created_at = compare->now;
+            group->creation.starts_at = starts_at;
+        }
+        group->creation.starts_at = min_i64(group->creation.starts_at, starts_at);
     }
-    return period.to < period.from;
+    group->active_at = max_i64(group->active_at, active_at);
 }
 
-/* Returns true if a log entry is less than group_interval away from the previous or the next one,
- * which suggests a shorter group_interval. The two could also come from different cluster members,
- * each with its own timer. The result is therefore false if the entry is a multiple of
- * group_interval away from any other entry. */
-static bool is_too_frequent(const struct schedule *schedule, const struct logged *entry)
+/* Compares the first notifications of a new group. */
+static void check_wait(struct shadow_compare *compare, const struct compared_group *group)
 {
-    /* A group that a repeated resolution has recreated exists until the peer wait ends. That wait
-     * differs between members, so their timers can be out of phase. */
-    if (schedule->revived_at && schedule->compare->members_count > 1)
-        return false;
+    const struct group_creation *creation = &group->creation;
+    const wall_ms production_at = creation->notified_at[SIDE_PRODUCTION];
+    const wall_ms shadow_at = creation->notified_at[SIDE_SHADOW];
+    const wall_ms created_after =
+        min_i64(creation->starts_at, creation->after) - compare->options.poll_interval_ms;
+    if (creation->starts_at < compare->observed_since || production_at < created_after)
+        return;
 
-    const struct period flush = flush_of(schedule->compare, entry);
-    const int64_t delay_ms = flush.to - flush.from;
-    bool is_close = false;
-    for (const struct logged *other = schedule->latest; other; other = other->previous) {
-        const int64_t distance_ms = max_i64(other->at - entry->at, entry->at - other->at);
-        if (distance_ms <= delay_ms)
-            continue;
-        if (has_multiple(schedule, distance_ms - delay_ms, distance_ms + delay_ms))
-            return false;
-        if (other == schedule->after || (other == schedule->before && other->firing_count > 0))
-            is_close |= distance_ms < schedule->route->interval_ms;
-    }
-    return is_close;
+    if (production_at < created_after + group->timers.wait_ms)
+        report_timer(compare, group, production_at,
+                     "Production notified a new group sooner than group_wait allows.",
+                     group->timers.wait_ms);
+    if (shadow_at < created_after)
+        return;
+
+    const bool is_late = production_at > shadow_at + shadow_tolerance_ms(compare);
+    if (route_mostly_differs(&compare->wait_leads, group, is_late))
+        report_timer(compare, group, production_at,
+                     "Production notified most new groups later. Compare group_wait.",
+                     group->timers.wait_ms);
 }
 
-enum timer_evidence shadow_check_timers(const struct shadow_compare *compare,
-                                        const struct timeline *timeline, enum shadow_side side,
-                                        const struct logged *entry, struct period waiting)
-{
-    const struct schedule own = schedule_of(compare, timeline, side, entry);
-    const struct schedule other =
-        schedule_of(compare, timeline, side == SIDE_SHADOW ? SIDE_PRODUCTION : SIDE_SHADOW, entry);
-    if (side == SIDE_PRODUCTION && is_new_group(&own) &&
-        entry->at < first_flush(&own, own.activity).from)
-        return TIMERS_SHORTER_WAIT;
-    if (waiting.to - waiting.from >= shadow_compare_window_ms(compare, entry->route.flush_ms))
-        return TIMERS_FLUSH_WAS_DUE;
+/* ---- group_interval ---- */
 
-    /* The alert may have ended or been silenced some time before a sample showed it. */
-    const struct period sampled = waiting;
-    waiting.to -= lag_ms(compare);
-    if (is_new_group(&other)) {
-        const struct period first = first_flush(&other, other.activity);
-        if (waiting.from <= max_i64(first.from, other.activity->sampled.from) &&
-            first.to <= waiting.to)
-            return TIMERS_FLUSH_WAS_DUE;
-        if (side == SIDE_PRODUCTION && (!own.before || own.before->firing_count == 0) &&
-            entry->at + shadow_compare_window_ms(compare, /*flush_ms=*/0) < first.from)
-            return TIMERS_EARLY_FLUSH;
+static const char TOO_FREQUENT[] = "Production notified more often than group_interval allows.";
+
+/* Checks production's second entry for a new group, whose timer all members started together. */
+static void check_first_interval(struct shadow_compare *compare, const struct compared_group *group,
+                                 const struct logged *previous, wall_ms at)
+{
+    const int64_t tolerance_ms = shadow_tolerance_ms(compare);
+    const wall_ms first_due_at = group->created_at + group->timers.wait_ms;
+    if (group->created_at <= compare->observed_since || previous->firing_count == 0 ||
+        previous->at < first_due_at - tolerance_ms || previous->at > first_due_at + tolerance_ms)
+        return;
+
+    /* A duplicate shows nothing, and neither does a group that did not change in its first
+     * interval. */
+    const int64_t distance_ms = at - previous->at;
+    if (distance_ms <= tolerance_ms || distance_ms > group->timers.interval_ms + tolerance_ms)
+        return;
+    const bool is_early = distance_ms < group->timers.interval_ms - tolerance_ms;
+    if (route_mostly_differs(&compare->interval_leads, group, is_early))
+        report_timer(compare, group, at, TOO_FREQUENT, group->timers.interval_ms);
+}
+
+/* Counts an entry of production. In an older group, the timers of its members can differ in phase,
+ * so each of them may notify once in an interval. */
+static void check_interval(const struct shadow_compare *compare, const struct compared_group *group,
+                           struct integration_log *log, wall_ms at)
+{
+    const wall_ms interval_ends_at =
+        log->interval_began_at + group->timers.interval_ms - shadow_tolerance_ms(compare);
+    const bool continues_group = log->latest[SIDE_PRODUCTION].firing_count > 0;
+    if (continues_group && at < interval_ends_at) {
+        log->interval_entries++;
+        return;
     }
 
-    if (side == SIDE_PRODUCTION && is_too_frequent(&own, entry))
-        return TIMERS_FREQUENT_FLUSHES;
-    if (!skips(&other, waiting))
-        return TIMERS_UNKNOWN;
-    return skips(&other, sampled) ? TIMERS_BETWEEN_FLUSHES : TIMERS_FLUSH_NEAR_END;
+    if (log->interval_began_at > compare->observed_since &&
+        mostly_differs(&log->frequent_lead, log->interval_entries > compare->members_count))
+        report_timer(compare, group, at, TOO_FREQUENT, group->timers.interval_ms);
+    log->interval_began_at = at;
+    log->interval_entries = 1;
+}
+
+/* ---- repeat_interval ---- */
+
+/* Compares the life of production's entry with two repeat intervals. An entry that lives for the
+ * retention shows nothing, because that is its limit and the life of all entries in old
+ * versions. */
+static void check_repeat(const struct shadow_compare *compare, const struct compared_group *group)
+{
+    if (group->entry_life_ms < compare->options.retention_ms &&
+        group->entry_life_ms != 2 * group->timers.repeat_ms)
+        report_timer(compare, group, group->entry_at,
+                     "Production has a shorter --data.retention or another repeat_interval.",
+                     group->timers.repeat_ms);
+}
+
+/* ---- Entries and steps ---- */
+
+void shadow_timers_add_entry(struct shadow_compare *compare, struct compared_group *group,
+                             struct integration_log *log, enum shadow_side side,
+                             const struct nflog_entry *entry)
+{
+    /* The first notification of a group can arrive before the sample that shows its creation. */
+    const wall_ms at = wire_time_to_ms(entry->timestamp);
+    const bool opens_group = log->latest[side].firing_count == 0 && entry->resolved_count == 0;
+    if (opens_group && !group->creation.notified_at[side])
+        group->creation.notified_at[side] = at;
+    if (side == SIDE_SHADOW)
+        return;
+
+    if (entry->firing_count > 0)
+        group->example = entry->firing[0];
+    if (entry->firing_count > 0 && !group->entry_at) {
+        group->entry_at = at;
+        group->entry_life_ms = max_i64(wire_time_to_ms(entry->expires_at), at) - at;
+    }
+
+    /* One integration stands for the group, so that a flush is one observation. */
+    if (log == group->logs)
+        check_first_interval(compare, group, &log->latest[side], at);
+    check_interval(compare, group, log, at);
+}
+
+bool shadow_timers_step(struct shadow_compare *compare, struct compared_group *group)
+{
+    const int64_t window_ms = shadow_window_ms(compare, group);
+    if (group->entry_at && compare->now >= group->entry_at + window_ms) {
+        check_repeat(compare, group);
+        group->entry_at = 0;
+    }
+
+    /* Wait for older alerts of the group, which a shadow that has just started may lack. */
+    const wall_ms notified_at = group->creation.notified_at[SIDE_PRODUCTION];
+    if (compare->now >= group->created_at + window_ms ||
+        (notified_at && compare->now >= notified_at + RESEND_MS)) {
+        if (group->creation.after)
+            check_wait(compare, group);
+        group->creation = (struct group_creation){ 0 };
+    }
+    return may_exist(compare, group);
 }

@@ -230,7 +230,6 @@ def noise(count):
 def shadow():
     finding = {"at": at(-3), "receiver": "on-call", "integration": "pagerduty[0]"}
     cause = {
-        "side": "production",
         "reason": "The shadow routes the alert to another receiver, and so sent nothing to this one.",
         "findings": [{**finding, "alert": '{alertname="DiskFull", instance="db1:9100"}'}],
     }
@@ -239,13 +238,12 @@ def shadow():
         "result": "different",
         "since": at(-48),
         "lastPollAt": at(-1),
-        "summary": "Incidents notified: 28 by both sides, 1 only by production, 0 only by the shadow. The shadow was late for 2.",
-        "conclusion": "The shadow differs from production.",
-        "scope": "This does not cover message texts, secrets, destinations or send_resolved.",
-        "receivers": [{**receiver, "late": 2}],
-        "verdicts": [
+        "headline": "The shadow differs from production in 1 case. Both notified 28 of 29 comparable incidents.",
+        "notes": ["This does not cover message texts, secrets, destinations or send_resolved."],
+        "receivers": [receiver],
+        "differences": [
             {
-                "name": "missing",
+                "kind": "missing",
                 "title": "Missing notifications in the shadow",
                 "count": 1,
                 "causes": [cause],

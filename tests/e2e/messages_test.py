@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 from email_test import SmtpServer
 from example_lib import example, start_example
 from harness import *
-from shadow_test import counts, start_member, start_shadow
+from shadow_test import report, start_member, start_shadow
 
 STYLE = "global: {message_style: actionable}\n"
 ROUTE = "route: {receiver: all, group_by: [alertname], group_wait: 0s, group_interval: 1s}\n"
@@ -411,18 +411,15 @@ def test_extensions_file_diff_and_rollback_know_the_style(tmp_path):
 
 def test_style_of_a_shadow_is_no_difference():
     """Only the shadow uses the actionable style. Its notifications must still count as matching
-    those of production: one for each HTTP integration, and one email."""
+    those of production, which requires that of every integration."""
     services, address = Services(), f"127.0.0.1:{free_port()}"
-    config = ROUTE.replace("1s", "1m") + services.fill(RECEIVERS)
+    config = ROUTE + services.fill(RECEIVERS)
     production = start_member(config, address, binary=TOCSIN)
     shadow = start_shadow(STYLE + config, [address])
     for server in (shadow, production):
         post_alerts(server.port, alert("Disk"))
 
-    def all_match():
-        return counts(shadow)["matching"] == RECEIVERS.count("URL") + 1
-
-    wait_for("a match for each integration", all_match, deadline=30, every=0.1)
+    wait_for("the match", lambda: report(shadow)["result"] == "match", deadline=60, every=0.2)
     assert "Acknowledge" not in str(services.wait("Disk"))
     assert "Acknowledge" in preview(shadow, "all")["slack[0]"]
 

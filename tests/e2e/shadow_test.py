@@ -1,15 +1,16 @@
 """Runs shadows beside real Alertmanagers. The expected results are what a team needs from a trial:
 equal files show no difference, a changed file does, and production is not affected.
 
-The long test has these settings. Its variants may run at the same time, in separate processes.
-  TOCSIN_SECONDS    How long incidents happen. The default is 180.
+The long test has these settings:
+  TOCSIN_TIMERS     With "default", it runs for an hour with the default timers and flags.
   TOCSIN_SEED       The seed of the random events. The default is 1.
   TOCSIN_UPSTREAM   A directory with the programs alertmanager and prometheus. The default is to use
                     the same programs as the other tests.
 """
 
 import random
-import re
+import shlex
+import shutil
 import tarfile
 from pathlib import Path
 
@@ -58,17 +59,11 @@ def report(shadow):
     return get_json(shadow.port, "/api/v2/tocsin/shadow")
 
 
-def counts(shadow):
-    return {verdict["name"]: verdict["count"] for verdict in report(shadow)["verdicts"]}
-
-
-def findings(shadow, verdict):
-    """Returns the findings of a verdict, each with the reason and the side of its cause."""
-    [causes] = [v["causes"] for v in report(shadow)["verdicts"] if v["name"] == verdict]
+def findings(shadow, kind):
+    """Returns the differences of a kind, each with the reason of its cause."""
+    [causes] = [d["causes"] for d in report(shadow)["differences"] if d["kind"] == kind]
     return [
-        {**finding, "reason": cause["reason"], "side": cause["side"]}
-        for cause in causes
-        for finding in cause["findings"]
+        {**finding, "reason": cause["reason"]} for cause in causes for finding in cause["findings"]
     ]
 
 
@@ -95,7 +90,7 @@ def test_report_shows_matches_and_differences():
     post_silence(production.port, silence({"alertname": "Silenced"}))
 
     # The long peer timeout widens the window, so that a loaded machine causes no difference.
-    equal = start_shadow(config, [address], peer_timeout="30s")
+    equal = start_shadow(config, [address], peer_timeout="10s")
     changed = start_shadow(config.replace("team=db", "team=dba").replace(INHIBITION, ""), [address])
     assert ctl(equal, "shadow", "report")[0] == 2
     assert ctl(equal, "shadow", "report", "--since=x")[0] == 2
@@ -106,19 +101,25 @@ def test_report_shows_matches_and_differences():
         host = str(time.monotonic_ns())
         batch = [alert(name, {"host": host, "team": host}) for name in ("Down", "Slow", "Silenced")]
         for server in (production, equal, changed):
-            post_alerts(server.port, *batch, alert(f"Disk{host}", {"team": "db"}))
+            post_alerts(
+                server.port, *batch, alert(f"Disk{host}", {"team": "db", "note": 'it\'s "$full"'})
+            )
         extra = findings(changed, "extra")
         return findings(changed, "missing") and any("Slow" in f["alert"] for f in extra)
 
     wait_for("both differences", differences_are_reported, 90, 1)
     code, out, _ = ctl(changed, "shadow", "report")
-    assert code == 1 and "pager/webhook[0]" in out and 'routes the alert to "chat"' in out, out
-    code, out, _ = ctl(equal, "shadow", "report", "-o", "extended")
-    assert code == 0 and "Silenced" not in out, out
-    assert samples(changed.port)['tocsin_shadow_notifications_total{verdict="missing"}'] > 0
+    assert code == 1 and "  pager  {" in out and 'routes the alert to "chat"' in out, out
+    command = next(line for line in out.splitlines() if "alert why" in line)
+    code, out, _ = run([TOCSINCTL, *shlex.split(command)[1:]])
+    assert code == 0 and "Disk" in out and "chat" in out and "was notified" in out, out
+
+    wait_for("a match for both receivers", lambda: len(report(equal)["receivers"]) == 2, 60, 0.2)
+    code, out, _ = ctl(equal, "shadow", "report")
+    assert code == 0 and out.startswith("Both notified all "), out
+    assert samples(changed.port)['tocsin_shadow_differences_total{kind="missing"}'] > 0
     assert sink.calls and not from_shadow(sink) and members(production) == 1
 
-    assert {f["side"] for f in findings(changed, "missing")} == {"production"}
     assert all(receiver["both"] > 0 for receiver in report(equal)["receivers"])
     assert "Only production" in out and "--production.url" in out, out
 
@@ -150,7 +151,7 @@ def test_equal_files_stay_equal_after_production_has_paged():
     Changing the shadow's PagerDuty details and Slack color must then be reported."""
     sink, address = Sink(), f"127.0.0.1:{free_port()}"
     config = f"""
-route: {{receiver: pager, group_wait: 1s}}
+route: {{receiver: pager, group_wait: 1s, group_interval: 1s}}
 receivers:
 - name: pager
   pagerduty_configs:
@@ -194,11 +195,29 @@ def test_longer_group_wait_fails_without_comparing_the_configurations():
         brief = alert(f"Brief{time.monotonic_ns()}", starts=time.time(), ends=time.time() + 4)
         for server in (shadow, production):
             post_alerts(server.port, brief)
-        return any("group_wait" in finding["reason"] for finding in findings(shadow, "missing"))
+        return any("group_wait" in finding["reason"] for finding in findings(shadow, "timers"))
 
     wait_for("a missed incident", missed_incidents, 120, 1)
     code, out, _ = ctl(shadow, "shadow", "report")
-    assert code == 1 and re.match(r"Incidents notified: 0 by both sides, [1-9]", out), out
+    assert code == 1 and "The shadow's is 8s." in out, out
+
+
+@pytest.mark.extended
+def test_alert_notified_before_a_restart_is_not_missing():
+    """The shadow notifies first and restarts. Its stored log then keeps it from notifying again."""
+    sink, address = Sink(), f"127.0.0.1:{free_port()}"
+    production = start_member(short_config(sink), address)
+    shadow = start_shadow(short_config(sink), [address])
+    post_alerts(shadow.port, alert("First"))
+    wait_for("the shadow's notification", lambda: report(shadow)["pending"], 30, 0.1)
+    assert shadow.stop() == 0
+    shadow.restart()
+    wait_for("the first poll", lambda: report(shadow)["lastPollAt"], 30, 0.1)
+
+    for server in (production, shadow):
+        post_alerts(server.port, alert("First"), alert("Second"))
+    wait_for("a result", lambda: report(shadow)["result"] != "unknown", 60, 0.2)
+    assert report(shadow)["result"] == "match", report(shadow)
 
 
 def test_shadow_sends_nothing_and_its_log_is_not_reused():
@@ -232,6 +251,7 @@ receivers:
     )
     error = wait_for("the template error", lambda: findings(shadow, "error"), 30, 0.1)[0]
     assert error["integration"] == "pagerduty[0]" and "absent" in error["reason"]
+    assert 'alertname="Always"' in error["alert"]
     assert not [name for name in samples(shadow.port) if name.startswith("thanos_shipper")]
     assert "is a shadow" in ctl(shadow, "alert", "why", "Always")[1]
 
@@ -298,8 +318,15 @@ def test_email_templates_and_credential_files_are_checked():
     shadow = start_shadow(json.dumps(config), [address])
     post_alerts(shadow.port, alert("Down"))
 
-    wait_for("the errors", lambda: counts(shadow)["error"] >= 6, 30, 0.1)
-    wait_for("the valid integrations", lambda: report(shadow)["pending"] >= 2, 30, 0.1)
+    wait_for("the errors", lambda: len(findings(shadow, "error")) >= 6, 30, 0.1)
+
+    def all_were_attempted():
+        values = samples(shadow.port)
+        name = 'alertmanager_notification_requests_total{integration="%s"}'
+        return all(values[name % kind] >= 4 for kind in ("webhook", "email"))
+
+    wait_for("all attempts", all_were_attempted, 30, 0.2)
+    wait_for("a successful one", lambda: report(shadow)["pending"], 30, 0.1)
     errors = findings(shadow, "error")
     broken = {f"{kind}[{index}]" for kind in ("webhook", "email") for index in (1, 2, 3)}
     assert {error["integration"] for error in errors} == broken
@@ -325,15 +352,20 @@ def test_shadow_follows_a_protected_cluster(protection):
 
 # ---- Random incidents ----
 
+KINDS = ("Down", "Slow", "Full")
+
+# The team of each host. The groups of the first two teams are busy, and the others are often new.
+TEAMS = ["db"] * 12 + ["web"] * 12 + ["mail"] * 3 + ["dns", "ci", "vpn"]
+
 
 def upstream_program(name, default):
     directory = os.environ.get("TOCSIN_UPSTREAM")
     return os.path.join(directory, name) if directory else default
 
 
-def start_prometheus(target, alertmanagers):
+def start_prometheus(target, alertmanagers, resend_delay):
     directory = Path(scratch())
-    rules = [{"alert": name, "expr": f'fault{{kind="{name}"}} == 1'} for name in ("Down", "Slow")]
+    rules = [{"alert": name, "expr": f'fault{{kind="{name}"}} == 1'} for name in KINDS]
     addresses = [f"127.0.0.1:{server.port}" for server in alertmanagers]
     job = {"job_name": "hosts", "static_configs": [{"targets": [f"127.0.0.1:{target.port}"]}]}
     config = {
@@ -344,7 +376,10 @@ def start_prometheus(target, alertmanagers):
     }
     (directory / "rules.yml").write_text(json.dumps({"groups": [{"name": "g", "rules": rules}]}))
     (directory / "prometheus.yml").write_text(json.dumps(config))
-    flags = [f"--web.listen-address=127.0.0.1:{free_port()}", "--rules.alert.resend-delay=10s"]
+    flags = [
+        f"--web.listen-address=127.0.0.1:{free_port()}",
+        f"--rules.alert.resend-delay={resend_delay}",
+    ]
     flags += ["--config.file=prometheus.yml", "--storage.tsdb.path=data"]
     program = upstream_program("prometheus", "prometheus")
     return Process([program, *flags], name="prometheus", cwd=directory)
@@ -361,81 +396,118 @@ class Faults:
         self.ends[kind, host] = time.monotonic() + seconds
 
     def publish(self):
-        teams, now = ("db", "web", "mail"), time.monotonic()
+        now = time.monotonic()
         self.target.body = "".join(
-            f'fault{{kind="{kind}",host="{host}",team="{teams[host % 3]}"}} {int(end > now)}\n'
+            f'fault{{kind="{kind}",host="{host}",team="{TEAMS[host]}"}} {int(end > now)}\n'
             for (kind, host), end in self.ends.items()
         ).encode()
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("variant", ["steady", "restarts"])
-def test_random_incidents_beside_three_alertmanagers(variant):
-    """Prometheus sends random incidents to three Alertmanagers and three shadows. The shadow with
-    the same configuration must miss nothing. The one with a changed route must report missing
-    notifications, and the one without inhibition extra ones."""
-    seconds, rng = integer_setting("SECONDS", 180), random.Random(integer_setting("SEED", 1))
-    sink, faults, hosts = Sink(), Faults(), 18
-    config = CONFIG.format(url=sink.url, wait="2s", interval="8s", repeat="30s") + INHIBITION
-    peers = [f"127.0.0.1:{free_port()}" for _ in range(3)]
-    flags = [f"--cluster.peer={peer}" for peer in peers]
-    program = upstream_program("alertmanager", AM)
-    cluster = [start_member(config, peer, *flags, binary=program) for peer in peers]
-    wait_for("three members", lambda: all(members(member) == 3 for member in cluster), 60)
-
-    equal = start_shadow(config, peers)
-    rerouted = start_shadow(config.replace("team=db", "team=dba"), peers)
-    uninhibited = start_shadow(config.replace(INHIBITION, ""), peers)
-    prometheus = start_prometheus(faults.target, [*cluster, equal, rerouted, uninhibited])
-
-    # Whatever the seed, one alert of the team "db" is inhibited for long enough to be reported.
-    faults.begin("Down", hosts, 90)
-    restart_order, silences, restarts = (
-        [cluster[0], equal, cluster[1], prometheus, cluster[2]],
-        [],
-        0,
+def changed_configs(config, wait_s):
+    """Maps each mistake to its configuration and to a reason that its report must contain."""
+    template = (
+        """{url: "http://127.0.0.1:1", routing_key: k, description: '{{ template "absent" }}'}"""
     )
-    for second in range(seconds):
-        if second == 25:
-            faults.begin("Slow", hosts, 50)
-        if rng.random() < 0.4:
-            duration = rng.choice([rng.uniform(1, 15), rng.uniform(20, 90), rng.uniform(20, 90)])
-            faults.begin(rng.choice(["Down", "Slow"]), rng.randrange(hosts), duration)
-        if rng.random() < 0.08:
-            body = silence(
-                {"host": str(rng.randrange(hosts))}, ends=time.time() + rng.uniform(5, 90)
-            )
-            member = rng.choice(cluster)
-            silences.append((member, post_silence(member.port, body)))
-        if silences and rng.random() < 0.03:
-            member, silence_id = silences.pop()
-            call(member.port, "DELETE", f"/api/v2/silence/{silence_id}")
+    return {
+        "wrong receiver": (config.replace("receiver: pager", "receiver: chat"), 'to "chat"'),
+        "dropped route": (config.replace("  routes:", "  # routes:"), 'to "chat"'),
+        "added inhibition": (
+            config.replace("[alertname=Slow]", '["alertname=~Slow|Full"]'),
+            "was inhibited",
+        ),
+        "removed inhibition": (config.replace(INHIBITION, ""), "Production muted"),
+        "broken template": (
+            config.replace("name: pager,", f"name: pager, pagerduty_configs: [{template}],"),
+            "absent",
+        ),
+        "longer group_wait": (
+            config.replace(f"group_wait: {wait_s}s", f"group_wait: {8 * wait_s}s"),
+            "group_wait allows",
+        ),
+        "longer repeat_interval": (
+            config.replace("repeat_interval: ", "repeat_interval: 1h"),
+            "another repeat_interval",
+        ),
+        "one sender": (config, "did not receive"),
+        "no sender": (config, "did not receive"),
+    }
 
-        if variant == "restarts" and second % 30 == 29:
-            process = restart_order[restarts % len(restart_order)]
+
+@pytest.mark.long
+def test_random_incidents_beside_three_alertmanagers():
+    """Two Prometheus servers send an hour of incidents, from 15 seconds to 15 minutes, to three
+    Alertmanagers and to several shadows. There are silences and a rolling restart. The shadows with
+    production's file must match, and all others must differ. By default, all times are a tenth."""
+    speed = 1 if os.environ.get("TOCSIN_TIMERS") == "default" else 10
+    rng, sink = random.Random(integer_setting("SEED", 1)), Sink()
+    wait_s, repeat = 30 // speed, "240m" if speed == 1 else "1m"
+    config = CONFIG.format(
+        url=sink.url, wait=f"{wait_s}s", interval=f"{300 // speed}s", repeat=repeat
+    )
+    config = config.replace("[alertname, team]", "[team]") + INHIBITION
+    peers = [f"127.0.0.1:{free_port()}" for _ in range(3)]
+    flags = [f"--cluster.peer-timeout={15 / speed}s", *(f"--cluster.peer={peer}" for peer in peers)]
+    program = upstream_program("alertmanager", AM)
+    cluster = [
+        Server(config, cluster=peer, extra=flags, binary=program, name="member") for peer in peers
+    ]
+
+    def is_settled(member):
+        status = get_json(member.port, "/api/v2/status")["cluster"]["status"]
+        return status == "ready" and members(member) == 3
+
+    wait_for("three members", lambda: all(map(is_settled, cluster)), 120, 1)
+    flags = [*flags, *(f"--shadow.peer={peer}" for peer in peers)]
+    flags += [f"--shadow.poll-interval={10 // speed}s", f"--web.external-url={SHADOW_URL}"]
+    variants = dict.fromkeys(["same file", "joins later", "restarts"], (config, None))
+    variants |= changed_configs(config, wait_s)
+    shadows = {
+        name: Server(text, extra=flags, name="shadow") for name, (text, _) in variants.items()
+    }
+    assert shadows["joins later"].stop() == 0
+    shutil.rmtree(shadows["joins later"].storage)
+
+    faults, senders = [Faults(), Faults()], []
+    for source, omitted in zip(faults, [{"no sender"}, {"no sender", "one sender"}]):
+        receivers = cluster + [shadow for name, shadow in shadows.items() if name not in omitted]
+        senders.append(start_prometheus(source.target, receivers, f"{60 // speed}s"))
+
+    # The keys are seconds at the normal speed. The first incidents give each seed an inhibition.
+    restarts = {1200: shadows["restarts"], 1500: senders[0]}
+    restarts |= {1800 + 60 * i: member for i, member in enumerate(cluster)}
+    planned = {300: "Down", 400: "Slow", 410: "Full"}
+    incidents, silences = 0, []
+    for second in range(0, 3600, 10):
+        if second in planned:
+            faults[0].begin(planned[second], 0, 900 / speed)
+        if rng.random() < 0.6:
+            host, longest = rng.randrange(1, len(TEAMS)), rng.choice([120, 900, 900])
+            faults[host % 2].begin(rng.choice(KINDS), host, rng.uniform(15, longest) / speed)
+            incidents += 1
+        if rng.random() < 0.05:
+            ends = time.time() + rng.uniform(60, 1200) / speed
+            body = silence({"host": str(rng.randrange(1, len(TEAMS)))}, ends=ends)
+            silences.append(post_silence(rng.choice(cluster).port, body))
+        if silences and rng.random() < 0.02:
+            call(rng.choice(cluster).port, "DELETE", f"/api/v2/silence/{silences.pop()}")
+
+        if second == 770:
+            shadows["joins later"].restart()
+        if process := restarts.get(second):
             rng.choice([process.stop, process.kill])()
             process.restart()
-            if process is not prometheus:
-                process.wait_ready(60)
-            restarts += 1
-        faults.publish()
-        time.sleep(1)  # The pace of the random faults.
+            if process not in senders:
+                process.wait_ready(300)
+        for source in faults:
+            source.publish()
+        time.sleep(10 / speed)  # The pace of the random events.
 
-    faults.ends = dict.fromkeys(faults.ends, 0)
-    faults.publish()
-    wait_for("no alerts", lambda: not get_json(equal.port, "/api/v2/alerts"), 180, 1)
-    wait_for("all verdicts", lambda: report(equal)["pending"] == 0, 180, 1)
-
-    totals = counts(equal)
-    print(f"\n{variant}: production sent {len(sink.calls)} notifications; {restarts} restarts")
-    print("Changed route:", counts(rerouted))
-    print("Removed inhibition:", counts(uninhibited))
-    code, out, _ = ctl(equal, "shadow", "report")
-    print(f"Equal files:\n{out}")
-    assert totals["missing"] == 0 and totals["error"] == 0
-    assert totals["matching"] >= len(sink.calls) / (2 if variant == "steady" else 10)
-    assert code == 0 or variant == "restarts"
-    assert any('to "chat"' in f["reason"] for f in findings(rerouted, "missing"))
-    assert any("Slow" in f["alert"] for f in findings(uninhibited, "extra"))
-    assert not from_shadow(sink)
+    print(f"\n{incidents} faults caused {len(sink.calls)} notifications in production.")
+    failed = []
+    for name, (_, reason) in variants.items():
+        code, out, _ = ctl(shadows[name], "shadow", "report", "--limit=2")
+        print(f"==== {name}: exit status {code}\n{out}")
+        if code != (1 if reason else 0) or (reason or "Both notified all") not in out:
+            failed.append(name)
+    assert not failed and not from_shadow(sink)
     wait_for("three members", lambda: all(members(member) == 3 for member in cluster), 120, 1)

@@ -14,7 +14,7 @@ receivers:
 
 def test_ui_shadow_report_lists_errors_and_gaps():
     """The shadow uses an undefined template and cannot reach its peer. The page must show both
-    problems, with the same summary and conclusion as tocsinctl."""
+    problems, with the same headline as tocsinctl, and link to the explanation of the alert."""
     flags = [f"--shadow.peer=127.0.0.1:{free_port()}", "--shadow.poll-interval=500ms"]
     server = Server(BROKEN_TEMPLATE, extra=flags)
     if b'id="app"' not in call(server.port, "GET", "/").body:
@@ -24,8 +24,8 @@ def test_ui_shadow_report_lists_errors_and_gaps():
     wait_for("the error and the gap", lambda: b"absent" in report() and b"refused" in report())
 
     out = run([TOCSINCTL, f"--url=http://127.0.0.1:{server.port}", "shadow", "report"]).stdout
-    summary, conclusion = out.splitlines()[:2]
-    assert "0 only by production" in summary and "differs" in conclusion
+    headline = out.splitlines()[0]
+    assert "differs" in headline
 
     browser = Browser()
     for size in ("desktop", "phone"):
@@ -34,10 +34,12 @@ def test_ui_shadow_report_lists_errors_and_gaps():
         browser.see(
             "This server is a shadow", "Rendering errors: 1", "absent", "connection refused"
         )
-        assert browser.texts(".shadow-different > *")[:2] == [summary, conclusion]
+        assert browser.texts(".shadow-different h2") == [headline]
         assert browser.violations() == []
         assert browser.driver.execute_script(
             "return document.documentElement.scrollWidth <= innerWidth"
         )
         browser.shot(f"shadow-{size}")
+        browser.press(".shadow-panel a", "Why")
+        browser.see("DiskFull", "absent", "its own notifications were not sent")
     assert browser.errors() == []

@@ -8,7 +8,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct buf file = { 0 }, json = { 0 };
     struct err err = { 0 };
-    buf_c(&file, "tocsin shadow report 3\n");
+    buf_c(&file, "tocsin shadow report 4\n");
     buf_append(&file, data, size);
     buf_le32(&file, crc32c(0, file.p, file.n));
 

@@ -248,7 +248,7 @@ void alert_thread_step(struct alert_thread *thread, struct replica_event event)
         perform(thread, &effects.v[i]);
     history_log_save_soon(thread->history);
     if (thread->shadow)
-        shadow_thread_observe(thread->shadow, &alert_engine_output(thread->engine)->notify);
+        shadow_thread_observe(thread->shadow, thread->engine);
 
     if (!thread->iteration_end_due) {
         thread->iteration_end_due = true;
@@ -742,6 +742,8 @@ static bool start(struct alert_thread *thread, struct err *err)
     if (!thread->history)
         return false;
 
+    if (thread->shadow)
+        shadow_thread_restore_log(thread->shadow, alert_engine_nflog(thread->engine));
     register_metrics(thread);
     dispatch_set_history(alert_engine_dispatch(thread->engine), history_log_core(thread->history));
     if (thread->gossip)

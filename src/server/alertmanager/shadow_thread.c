@@ -1,6 +1,6 @@
 /* Drives the comparison of a shadow. Each poll interval has one round:
  *
- *   timer -> view of the silences -> view of the alerts -> samples, verdicts -> start the pulls
+ *   timer -> view of the silences -> view of the alerts -> comparison -> start the pulls
  *
  * The records of each side are merged into a notification log of this thread, which reports the
  * entries that are new. The alert thread never waits for this one, so it may block on the disk. */
@@ -14,30 +14,26 @@
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
 #include "server/runtime/gossip_options.h"
-#include "shadow/inputs.h"
+#include "shadow/compare.h"
 
 enum { INBOX_MAX = 1 << 20, NS_PER_MS = 1000000 };
 enum { SAVE_INTERVAL_MS = 60000, WARNING_INTERVAL_MS = 60000, CONFIG_WAIT_MS = 20 };
 
 struct shadow_stats {
-    struct counter verdicts[SHADOW_VERDICTS], poll_failures;
+    struct counter differences[SHADOW_KINDS], poll_failures;
     struct gauge pending, last_poll_seconds;
 };
 
-#define VERDICT_METRIC(verdict, name)                                                              \
-    METRIC(COUNTER, struct shadow_stats, verdicts[verdict], "tocsin_shadow_notifications_total",   \
-           "Notifications that a shadow has compared with production, by verdict.",                \
-           "verdict=" name)
+#define DIFFERENCE_METRIC(kind, name)                                                              \
+    METRIC(COUNTER, struct shadow_stats, differences[kind], "tocsin_shadow_differences_total",     \
+           "Differences that a shadow has found between itself and production.", "kind=" name)
 static const struct metric_desc shadow_metrics[] = {
-    VERDICT_METRIC(SHADOW_ERROR, "error"),
-    VERDICT_METRIC(SHADOW_EXPLAINED, "explained"),
-    VERDICT_METRIC(SHADOW_EXTRA, "extra"),
-    VERDICT_METRIC(SHADOW_LATE, "late"),
-    VERDICT_METRIC(SHADOW_MATCHING, "matching"),
-    VERDICT_METRIC(SHADOW_MISSING, "missing"),
-    VERDICT_METRIC(SHADOW_UNKNOWN, "unknown"),
-    METRIC(GAUGE, struct shadow_stats, pending, "tocsin_shadow_notifications_pending",
-           "Notifications of a shadow or of production that have no verdict yet."),
+    DIFFERENCE_METRIC(SHADOW_ERROR, "error"),
+    DIFFERENCE_METRIC(SHADOW_EXTRA, "extra"),
+    DIFFERENCE_METRIC(SHADOW_MISSING, "missing"),
+    DIFFERENCE_METRIC(SHADOW_TIMERS, "timers"),
+    METRIC(GAUGE, struct shadow_stats, pending, "tocsin_shadow_incidents_pending",
+           "Notified incidents that the report of a shadow does not count yet."),
     METRIC(COUNTER, struct shadow_stats, poll_failures, "tocsin_shadow_poll_failures_total",
            "Failed attempts of a shadow to fetch the state of a peer."),
     METRIC(GAUGE, struct shadow_stats, last_poll_seconds,
@@ -79,10 +75,6 @@ struct shadow_thread {
     struct api_op request; /* Fetches both views of a round. */
     struct arena request_arena;
 
-    /* The configuration of the latest round. Both are retained, and NULL before the first. */
-    struct route_tree *routes;
-    struct notify_receivers *receivers;
-
     struct side_log logs[SIDES];
     struct shadow_compare *compare;
 
@@ -96,7 +88,7 @@ struct shadow_thread {
 static void add_finding(void *arg, const struct shadow_finding *finding)
 {
     struct shadow_thread *shadow = arg;
-    counter_add(&shadow->stats.verdicts[finding->verdict], 1);
+    counter_add(&shadow->stats.differences[finding->kind], 1);
     mutex_lock(&shadow->lock);
     shadow_report_add(shadow->report, finding);
     mutex_unlock(&shadow->lock);
@@ -173,11 +165,8 @@ static void on_new_entry(void *arg, struct str key)
     struct arena arena;
     struct nflog_entry entry;
     arena_init(&arena, ARENA_NO_LIMIT);
-    if (nflog_query(log->log, &arena, key, &entry)) {
-        const struct shadow_route route =
-            shadow_find_route(shadow->compare, shadow->routes, shadow->receivers, &entry);
-        shadow_compare_add_entry(shadow->compare, clock_wall_ms(), log->side, &entry, &route);
-    }
+    if (nflog_query(log->log, &arena, key, &entry))
+        shadow_compare_add_entry(shadow->compare, clock_wall_ms(), log->side, &entry);
     arena_deinit(&arena);
 }
 
@@ -281,30 +270,12 @@ static void release_views(struct shadow_thread *shadow)
     shadow->request.silences = NULL;
 }
 
-static void release_configuration(struct shadow_thread *shadow)
-{
-    if (!shadow->routes)
-        return;
-    route_tree_release(shadow->routes);
-    notify_receivers_release(shadow->receivers);
-}
-
 static void finish_round(struct shadow_thread *shadow)
 {
-    /* A member that missed the broadcast of a silence gets it from one of the next exchanges. */
-    const struct shadow_views views = {
-        .now = wire_time_to_ms(shadow->request.now),
-        .alerts = shadow->request.view,
-        .silences = shadow->request.silences,
-        .silence_spread_ms = shadow->process->options->cluster.pushpull_interval_ns / NS_PER_MS * 2,
-        .routes_changed = shadow->request.view->routes != shadow->routes,
-    };
-    release_configuration(shadow);
-    shadow->routes = route_tree_retain(views.alerts->routes);
-    shadow->receivers = notify_receivers_retain(views.alerts->receivers);
-
-    shadow_sample_alerts(shadow->compare, &views);
-    advance_report(shadow, views.now, shadow_compare_step(shadow->compare, views.now));
+    const wall_ms now = wire_time_to_ms(shadow->request.now);
+    advance_report(
+        shadow, now,
+        shadow_compare_step(shadow->compare, now, shadow->request.view, shadow->request.silences));
     for (size_t side = 0; side < SIDES; side++) {
         size_t cursor = 0;
         (void)nflog_gc(shadow->logs[side].log, shadow->request.now, &cursor, SIZE_MAX);
@@ -384,8 +355,37 @@ static bool is_attempt_error(const struct notify_effect *effect)
             kind == NOTIFY_NOTICE_DELIVERY_FAILED);
 }
 
-void shadow_thread_observe(struct shadow_thread *shadow, const struct notify_out *effects)
+void shadow_thread_restore_log(struct shadow_thread *shadow, struct nflog *log)
 {
+    const struct replicated_state state = nflog_replica(log);
+    struct shadow_message *message = message_new();
+    uint64_t cursor = 0;
+    message->kind = MESSAGE_RECORD;
+    while (state.encode(state.state, &cursor, NFLOG_RECORD_BYTES_MAX, &message->record))
+        continue;
+    if (!mailbox_post(shadow->inbox, &message->envelope))
+        message_free(message);
+}
+
+/* Returns the labels of the first alert of a notice, as text in the arena. */
+static struct str first_alert(struct arena *arena, struct alert_store *alerts,
+                              const struct notify_notice *notice)
+{
+    const struct alert_slot *slot =
+        notice->listed_count > 0 ? alert_store_get(alerts, notice->listed[0].fp) : NULL;
+    if (!slot)
+        return STR_EMPTY;
+
+    struct buf text = { 0 };
+    shadow_write_alert(&text, slot->value);
+    const struct str copy = arena_str(arena, buf_view(&text));
+    buf_deinit(&text);
+    return copy;
+}
+
+void shadow_thread_observe(struct shadow_thread *shadow, struct alert_engine *engine)
+{
+    const struct notify_out *effects = &alert_engine_output(engine)->notify;
     for (size_t i = 0; i < effects->n; i++) {
         const struct notify_effect *effect = &effects->v[i];
         if (effect->kind != NOTIFY_RECORD && !is_attempt_error(effect))
@@ -398,12 +398,12 @@ void shadow_thread_observe(struct shadow_thread *shadow, const struct notify_out
         } else {
             message->kind = MESSAGE_ERROR;
             message->error = (struct shadow_finding){
-                .verdict = SHADOW_ERROR,
-                .side = SIDE_SHADOW,
+                .kind = SHADOW_ERROR,
                 .at = clock_wall_ms(),
                 .receiver = arena_str(&message->arena, effect->notice.receiver),
                 .integration = arena_str(&message->arena, effect->notice.integration),
                 .group_key = arena_str(&message->arena, effect->notice.group_key),
+                .alert = first_alert(&message->arena, alert_engine_alerts(engine), &effect->notice),
                 .reason = arena_str(&message->arena, effect->notice.err),
             };
         }
@@ -420,7 +420,7 @@ static void handle_message(struct shadow_thread *shadow, const struct shadow_mes
         continue_round(shadow);
     else if (message->kind == MESSAGE_ERROR)
         add_finding(shadow, &message->error);
-    else if (shadow->routes)
+    else
         merge_records(&shadow->logs[SIDE_SHADOW], buf_view(&message->record));
 }
 
@@ -487,6 +487,9 @@ bool shadow_thread_start(struct shadow_thread *shadow, struct alert_thread *aler
     shadow->compare = shadow_compare_new(&(struct shadow_compare_options){
         .poll_interval_ms = process->options->shadow.poll_interval_ms,
         .peer_timeout_ms = process->options->cluster.peer_timeout_ns / NS_PER_MS,
+        .retention_ms = process->options->alerting.data_retention_ns / NS_PER_MS,
+        /* A member that missed the broadcast of a silence gets it from a later exchange. */
+        .silence_spread_ms = process->options->cluster.pushpull_interval_ns / NS_PER_MS * 2,
         .compared_until = shadow_report_compared_until(shadow->report),
         .bytes_max = process->alerts_bytes_max / 4,
         .finding = add_finding,
@@ -522,7 +525,6 @@ void shadow_thread_free(struct shadow_thread *shadow)
     loop_free(shadow->loop);
 
     release_views(shadow);
-    release_configuration(shadow);
     for (size_t side = 0; side < SIDES; side++)
         nflog_free(shadow->logs[side].log);
     shadow_compare_free(shadow->compare);

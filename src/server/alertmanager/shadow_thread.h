@@ -5,6 +5,7 @@
 #define TOCSIN_SERVER_ALERTMANAGER_SHADOW_THREAD_H
 
 #include "base/json/writer.h"
+#include "dispatch/engine/engine.h"
 #include "server/alertmanager/alert_thread.h"
 
 /* Returns a thread that is not running yet, but already accepts shadow_thread_observe(). */
@@ -15,9 +16,13 @@ struct shadow_thread *shadow_thread_new(const struct process *process);
 MUST_CHECK bool shadow_thread_start(struct shadow_thread *shadow, struct alert_thread *alerts,
                                     struct err *err);
 
-/* Queues copies of the log records and errors among the effects of one step. Must be called on the
- * alert thread. */
-void shadow_thread_observe(struct shadow_thread *shadow, const struct notify_out *effects);
+/* Queues a copy of the notification log that the shadow has restored, because the shadow does not
+ * notify those alerts again. Must be called before the alert thread starts. */
+void shadow_thread_restore_log(struct shadow_thread *shadow, struct nflog *log);
+
+/* Queues copies of the log records and errors among the effects of the engine's last step. Must be
+ * called on the alert thread. */
+void shadow_thread_observe(struct shadow_thread *shadow, struct alert_engine *engine);
 
 /* See shadow_report_write_json(). It may be called on any thread once the thread has started. */
 void shadow_thread_write_report(struct shadow_thread *shadow, wall_ms since,

@@ -93,9 +93,11 @@ start_member() {
     wait_ready "127.0.0.$2:9093"
 }
 
-# Starts three real Alertmanagers that have one silence.
+# Starts three real Alertmanagers that have one silence. A shadow beside them gets a short window.
 start_production() {
     write_config
+    sed -i 's/group_wait: 1s/&, group_interval: 2s/' alertmanager.yml
+    export TOCSIN_SHADOW_POLL_INTERVAL=1s TOCSIN_CLUSTER_PEER_TIMEOUT=2s
     for number in 1 2 3; do
         start_member prometheus-alertmanager $number
     done

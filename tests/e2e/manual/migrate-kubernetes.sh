@@ -35,11 +35,11 @@ fails grep production shadow.json
 jq -e '.items[0].spec.template.spec.volumes | map(select(.emptyDir).name) == ["other", "data"]' shadow.json
 
 start_production
-jq -r '.items[0].spec.template.spec.containers[0].args[]' shadow.json | xargs tocsin --shadow.poll-interval=1s &
+jq -r '.items[0].spec.template.spec.containers[0].args[]' shadow.json | xargs tocsin &
 wait_for_shadow 127.0.0.4:9093
 run 'for server in $SERVICE'
 eventually run 'localhost:9093 shadow report'
-expect 'The notifications agree' 'pager  *1  *0  *0'
+expect 'Both notified the only comparable incident' 'pager  *1  *0  *0'
 
 # No container may result in a pod that sends real notifications.
 derive_with() {

@@ -8,7 +8,7 @@ replace /var/lib/ ''
 # These functions stand in for systemd. systemd_test.py runs the real tocsin-takeover.
 systemd-run() {
     while [[ $1 == --* ]]; do shift; done
-    "$@" --shadow.poll-interval=1s &
+    "$@" &
     shadow=$!
 }
 systemctl() {
@@ -30,7 +30,7 @@ run 'systemd-run'
 wait_for_shadow localhost:9095
 run 'for server in am1'
 eventually run 'am1:9095 shadow report'
-expect 'The notifications agree' 'pager  *1  *0  *0'
+expect 'Both notified the only comparable incident' 'pager  *1  *0  *0'
 run 'systemctl stop'
 
 for host in 1 2 3; do

@@ -11,4 +11,4 @@ wait_for_shadow localhost:9095
 for address in 127.0.0.{1,2,3}:9093 localhost:9095; do
     tocsinctl --url=http://$address alert add DiskFull
 done
-eventually prints 'The notifications agree' bash -c "$(sed -n 2p commands)"
+eventually prints 'Both notified the only comparable incident' bash -c "$(sed -n 2p commands)"

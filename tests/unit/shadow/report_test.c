@@ -11,12 +11,10 @@
 #define START  INT64_C(1800000000000)
 #define DAY_MS INT64_C(86400000)
 
-/* Adds a finding at the time `at`, and advances the report to that time. */
-static void add_test_finding(struct shadow_report *report, enum shadow_verdict verdict, wall_ms at,
-                             const char *reason)
+/* Adds an incident at the time `at`, and advances the report to that time. */
+static void add_incident(struct shadow_report *report, enum shadow_outcome outcome, wall_ms at)
 {
-    shadow_report_add(
-        report, &(struct shadow_finding){ .verdict = verdict, .at = at, .reason = str_c(reason) });
+    shadow_report_add_incident(report, &(struct shadow_incident){ STR("pager"), outcome, at });
     shadow_report_advance(report, at, (struct shadow_progress){ .compared_until = at });
 }
 
@@ -38,25 +36,15 @@ static void difference_survives_two_busy_weeks_and_a_restart(void **state)
     struct shadow_report *report = shadow_report_new(START);
     assert_true(json_contains(report, /*since=*/0, "\"result\":\"unknown\""));
 
-    /* The first day has a missing notification, a gap, and two incidents. Each incident first
-     * counts for production alone, and is then corrected to both sides, with the shadow late. */
-    add_test_finding(report, SHADOW_MISSING, START, "the first day");
+    shadow_report_add(report, &(struct shadow_finding){ .kind = SHADOW_MISSING,
+                                                        .at = START,
+                                                        .reason = STR("the first day") });
+    add_incident(report, SHADOW_ONLY_PRODUCTION, START);
     shadow_report_add_gap(report, START, START + 1000, STR("no connection"));
-    for (int64_t hour = 0; hour < 2; hour++) {
-        struct shadow_incident incident = { .receiver = STR("pager"),
-                                            .side = SIDE_PRODUCTION,
-                                            .at = START + hour * 3600000 };
-        shadow_report_add_incident(report, &incident);
 
-        incident.side = SIDE_BOTH;
-        incident.is_late = true;
-        incident.was_counted_for[SIDE_PRODUCTION] = true;
-        shadow_report_add_incident(report, &incident);
-    }
-
-    /* Two weeks with one match per minute follow: 14 * 24 * 60 = 20160 findings. */
+    /* Two weeks with one match per minute follow: 14 * 24 * 60 = 20160 incidents. */
     for (wall_ms at = START + 60000; at <= START + 14 * DAY_MS; at += 60000)
-        add_test_finding(report, SHADOW_MATCHING, at, "equal");
+        add_incident(report, SHADOW_BOTH, at);
 
     /* Simulate a restart. The result is "different" only if the period includes the first day. */
     struct buf file = { 0 };
@@ -65,23 +53,21 @@ static void difference_survives_two_busy_weeks_and_a_restart(void **state)
     report = shadow_report_decode(buf_view(&file), &(struct err){ 0 });
     assert_non_null(report);
     assert_int_equal(shadow_report_compared_until(report), START + 14 * DAY_MS);
-    assert_true(json_contains(report, /*since=*/0, "\"count\":20160,"));
+    assert_true(json_contains(report, /*since=*/0, "\"both\":20160,"));
     assert_true(json_contains(report, /*since=*/0, "the first day") &&
                 json_contains(report, /*since=*/0, "no connection"));
-    assert_true(json_contains(report, /*since=*/0, "2 by both sides, 0 only by production") &&
-                json_contains(report, /*since=*/0, "late for 2."));
+    assert_true(json_contains(report, /*since=*/0, "20160 of 20161 comparable"));
     assert_true(json_contains(report, /*since=*/0, "\"result\":\"different\""));
     assert_true(json_contains(report, START + DAY_MS, "\"result\":\"match\""));
 
     /* After 31 days, the first day is beyond the retention of 30 days. */
-    add_test_finding(report, SHADOW_EXPLAINED, START + 31 * DAY_MS, "late");
+    add_incident(report, SHADOW_OTHER_PRODUCTION, START + 31 * DAY_MS);
     assert_true(json_contains(report, /*since=*/0, "\"result\":\"match\""));
     assert_false(json_contains(report, /*since=*/0, "the first day") ||
                  json_contains(report, /*since=*/0, "no connection"));
 
-    /* One undecided finding makes the whole result unknown. */
-    add_test_finding(report, SHADOW_UNKNOWN, START + 31 * DAY_MS, "no evidence");
-    assert_true(json_contains(report, /*since=*/0, "\"result\":\"unknown\""));
+    /* An incident that is not comparable gives no result by itself. */
+    assert_true(json_contains(report, START + 30 * DAY_MS, "\"result\":\"unknown\""));
     shadow_report_free(report);
     buf_deinit(&file);
 }
@@ -92,7 +78,7 @@ static void damaged_file_is_rejected(void **state)
     (void)state;
     struct shadow_report *report = shadow_report_new(START);
     struct buf file = { 0 };
-    add_test_finding(report, SHADOW_EXTRA, START, "reason");
+    shadow_report_add(report, &(struct shadow_finding){ .at = START, .reason = STR("reason") });
     shadow_report_encode(report, &file);
     for (size_t i = 0; i < file.n; i++) {
         assert_null(shadow_report_decode(str_of(file.p, i), &(struct err){ 0 }));

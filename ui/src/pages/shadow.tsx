@@ -19,7 +19,6 @@ interface Finding {
 }
 
 interface Cause {
-  side: keyof typeof SIDES;
   reason: string;
   findings: Finding[];
 }
@@ -29,11 +28,10 @@ interface Receiver {
   both: number;
   onlyProduction: number;
   onlyShadow: number;
-  late: number;
 }
 
-interface Verdict {
-  name: string;
+interface Differences {
+  kind: string;
   title: string;
   count: number;
   causes: Cause[];
@@ -41,46 +39,42 @@ interface Verdict {
 
 interface Report {
   result: "match" | "different" | "unknown";
-  summary: string;
-  conclusion: string;
-  scope: string;
+  headline: string;
+  notes: string[];
   since: string;
   lastPollAt?: string;
   pending: number;
   receivers: Receiver[];
-  verdicts: Verdict[];
+  differences: Differences[];
   gaps: { from: string; to: string; reason: string }[];
 }
 
-const SIDES = { production: "production", shadow: "the shadow", both: "both sides" };
 const PERIODS = ["30d", "14d", "7d", "1d", "1h"];
 
 /** Renders the parts of a sentence that are in backticks as code. */
 const withCode = (text: string) =>
   text.split("`").map((part, i) => (i % 2 ? <code>{part}</code> : part));
 
-function Causes({ name, title, count, causes }: Verdict) {
-  if (count === 0 || name === "matching") return null;
+function Causes({ title, count, causes }: Differences) {
+  if (count === 0) return null;
   return (
     <section class="shadow-panel">
       <h2>
         {title}: {count}
       </h2>
-      {causes.map(({ side, reason, findings }) => (
-        <details key={side + reason}>
+      {causes.map(({ reason, findings }) => (
+        <details key={reason} open={causes.length === 1}>
           <summary>
-            <b>
-              {findings.length} by {SIDES[side]}:
-            </b>{" "}
-            {withCode(reason)}
+            {withCode(reason)} <b>({findings.length})</b>
           </summary>
           <ul>
-            <Paged items={[...findings].reverse()} size={20}>
+            <Paged items={[...findings].reverse()} size={10}>
               {(finding) => (
                 <li>
                   <Time at={finding.at} seconds /> <b>{finding.receiver}</b>{" "}
-                  {serviceName(finding.integration)}{" "}
-                  <code>{finding.alert || finding.groupKey}</code>
+                  {finding.integration && serviceName(finding.integration)}{" "}
+                  <code>{finding.alert || finding.groupKey}</code>{" "}
+                  <a href={`#/why?filter=${encodeURIComponent(finding.alert)}`}>Why</a>
                 </li>
               )}
             </Paged>
@@ -96,12 +90,12 @@ function Incidents({ receivers }: { receivers: Receiver[] }) {
   const cell = (count: number) => <td class={count ? "" : "dim"}>{count}</td>;
   return (
     <section class="shadow-panel">
-      <h2>Incidents</h2>
+      <h2>Comparable incidents</h2>
       <div class="scroll" tabIndex={0} role="region" aria-label="Incidents by receiver">
         <table>
           <thead>
             <tr>
-              {["Receiver", "Both", "Only production", "Only the shadow", "Late"].map((title) => (
+              {["Receiver", "Both", "Only production", "Only the shadow"].map((title) => (
                 <th>{title}</th>
               ))}
             </tr>
@@ -113,7 +107,6 @@ function Incidents({ receivers }: { receivers: Receiver[] }) {
                 {cell(receiver.both)}
                 {cell(receiver.onlyProduction)}
                 {cell(receiver.onlyShadow)}
-                {cell(receiver.late)}
               </tr>
             ))}
           </tbody>
@@ -127,15 +120,14 @@ function Sections({ report }: { report: Report }) {
   return (
     <>
       <section class={`shadow-panel shadow-verdict shadow-${report.result}`}>
-        <p>
-          <b>{report.summary}</b>
-        </p>
-        <h2>{report.conclusion}</h2>
-        <p class="dim">{withCode(report.scope)}</p>
+        <h2>{report.headline}</h2>
+        {report.notes.map((note) => (
+          <p class="dim">{withCode(note)}</p>
+        ))}
       </section>
       <Incidents receivers={report.receivers} />
-      {report.verdicts.map((verdict) => (
-        <Causes key={verdict.name} {...verdict} />
+      {report.differences.map((differences) => (
+        <Causes key={differences.kind} {...differences} />
       ))}
       {report.gaps.length > 0 && (
         <section class="shadow-panel">
@@ -153,7 +145,7 @@ function Sections({ report }: { report: Report }) {
       )}
       <p class="dim">
         Since <Time at={report.since} />. Last poll:{" "}
-        {report.lastPollAt ? <Time at={report.lastPollAt} ago /> : "never"}. Pending notifications:{" "}
+        {report.lastPollAt ? <Time at={report.lastPollAt} ago /> : "never"}. Pending incidents:{" "}
         {report.pending}.
       </p>
     </>

@@ -5,8 +5,11 @@
 
 #include "base/minmax.h"
 #include "io/os/clock_io.h"
+#include "model/matcher.h"
 
 enum { EXIT_MATCH = 0, EXIT_DIFFERENT = 1, EXIT_UNKNOWN = 2 };
+
+#define COMMAND_PREFIX "      tocsinctl "
 
 struct report_flags {
     struct str production_url;
@@ -48,8 +51,8 @@ static void add_number(struct ctl_table *table, int64_t value)
 
 static void print_incidents(struct ctl *ctl, const json_t *receivers)
 {
-    static const char *const titles[] = { "Both", "Only production", "Only the shadow", "Late" };
-    static const char *const keys[] = { "both", "onlyProduction", "onlyShadow", "late" };
+    static const char *const titles[] = { "Both", "Only production", "Only the shadow" };
+    static const char *const keys[] = { "both", "onlyProduction", "onlyShadow" };
     const size_t columns = 1 + ARRAY_LEN(keys);
     struct ctl_table table;
     ctl_table_init(&table, ctl->arena, columns);
@@ -74,17 +77,51 @@ static size_t first_shown(const struct report_flags *flags, const json_t *list)
     return count - min_size(count, (size_t)max_i64(flags->limit, 0));
 }
 
+/* Prints a space and one argument for a POSIX shell. */
+static void print_argument(struct ctl *ctl, struct str argument)
+{
+    argument = ctl_one_line(ctl->arena, argument);
+    buf_c(&ctl->out, " '");
+    for (size_t i = 0; i < argument.n; i++) {
+        if (argument.p[i] == '\'')
+            buf_c(&ctl->out, "'\\''");
+        else
+            buf_append(&ctl->out, &argument.p[i], 1);
+    }
+    buf_byte(&ctl->out, '\'');
+}
+
+/* Prints the command that explains the alerts with these labels, if there are any labels. */
+static void print_why_command(struct ctl *ctl, struct str labels)
+{
+    struct matchers matchers;
+    if (!matchers_parse(ctl->arena, MATCHER_FALLBACK, labels, &matchers, /*notice=*/NULL,
+                        &(struct err){ 0 }) ||
+        matchers.n == 0)
+        return;
+
+    /* A URL with a password is left out. After "--", no label can be taken for a flag. */
+    buf_c(&ctl->out, COMMAND_PREFIX "alert why");
+    if (ctl->flags.urls.n > 0 && !str_contains(ctl->flags.urls.v[0], STR("@")))
+        print_argument(ctl, arena_printf(ctl->arena, "--url=%.*s", STR_ARG(ctl->flags.urls.v[0])));
+    buf_c(&ctl->out, " --");
+
+    struct buf text = { 0 };
+    for (size_t i = 0; i < matchers.n; i++) {
+        buf_reset(&text);
+        matcher_write(&text, &matchers.v[i]);
+        print_argument(ctl, buf_view(&text));
+    }
+    buf_byte(&ctl->out, '\n');
+    buf_deinit(&text);
+    matchers_deinit(&matchers);
+}
+
 static void print_cause(struct ctl *ctl, const struct report_flags *flags, const json_t *cause)
 {
     const json_t *findings = js_at(cause, "findings");
-    const char *side = "both sides";
-    if (str_eq(js_str(cause, "side"), STR("production")))
-        side = "production";
-    else if (str_eq(js_str(cause, "side"), STR("shadow")))
-        side = "the shadow";
-    buf_printf(&ctl->out, "  %zu by %s", json_array_size(findings), side);
-    print_text(ctl, ": ", cause, "reason");
-    buf_byte(&ctl->out, '\n');
+    print_text(ctl, "  ", cause, "reason");
+    buf_printf(&ctl->out, " (%zu)\n", json_array_size(findings));
 
     for (size_t i = first_shown(flags, findings); i < json_array_size(findings); i++) {
         const json_t *finding = json_array_get(findings, i);
@@ -93,19 +130,18 @@ static void print_cause(struct ctl *ctl, const struct report_flags *flags, const
         print_text(ctl, "/", finding, "integration");
         print_text(ctl, "  ", finding, js_str(finding, "alert").n ? "alert" : "groupKey");
         buf_byte(&ctl->out, '\n');
+        print_why_command(ctl, js_str(finding, "alert"));
     }
 }
 
-static void print_verdict(struct ctl *ctl, const struct report_flags *flags, const json_t *verdict)
+static void print_kind(struct ctl *ctl, const struct report_flags *flags, const json_t *kind)
 {
-    static const char *const harmless[] = { "matching", "explained", NULL };
-    if (js_i64(verdict, "count") == 0 || (str_is_one_of(js_str(verdict, "name"), harmless) &&
-                                          !str_eq(ctl->flags.output, STR("extended"))))
+    if (js_i64(kind, "count") == 0)
         return;
 
-    const json_t *causes = js_at(verdict, "causes");
-    print_text(ctl, "\n", verdict, "title");
-    buf_printf(&ctl->out, ": %lld\n", (long long)js_i64(verdict, "count"));
+    const json_t *causes = js_at(kind, "causes");
+    print_text(ctl, "\n", kind, "title");
+    buf_printf(&ctl->out, ": %lld\n", (long long)js_i64(kind, "count"));
     for (size_t i = 0; i < json_array_size(causes); i++)
         print_cause(ctl, flags, json_array_get(causes, i));
 }
@@ -126,21 +162,39 @@ static void print_gaps(struct ctl *ctl, const struct report_flags *flags, const 
 static void print_report(struct ctl *ctl, const struct report_flags *flags, const json_t *report,
                          int config_code)
 {
-    print_text(ctl, "", report, "summary");
-    print_text(ctl, "\n", report, "conclusion");
+    print_text(ctl, "", report, "headline");
     if (config_code == EXIT_DIFFERENT)
         buf_c(&ctl->out, "\nThe configurations differ; see the end of this report.");
-    print_text(ctl, "\n", report, "scope");
+    const json_t *notes = js_at(report, "notes");
+    for (size_t i = 0; i < json_array_size(notes); i++) {
+        const char *note = json_string_value(json_array_get(notes, i));
+        buf_byte(&ctl->out, '\n');
+        buf_str(&ctl->out, ctl_one_line(ctl->arena, str_c(note ? note : "")));
+    }
     print_time(ctl, "\n\nSince:      ", report, "since");
     print_time(ctl, "\nLast poll:  ", report, "lastPollAt");
     buf_printf(&ctl->out, "\nPending:    %lld\n", (long long)js_i64(report, "pending"));
 
     if (json_array_size(js_at(report, "receivers")) > 0)
         print_incidents(ctl, js_at(report, "receivers"));
-    const json_t *verdicts = js_at(report, "verdicts");
-    for (size_t i = 0; i < json_array_size(verdicts); i++)
-        print_verdict(ctl, flags, json_array_get(verdicts, i));
+    const json_t *differences = js_at(report, "differences");
+    for (size_t i = 0; i < json_array_size(differences); i++)
+        print_kind(ctl, flags, json_array_get(differences, i));
     print_gaps(ctl, flags, js_at(report, "gaps"));
+}
+
+/* Wraps the output on a terminal. Commands stay on one line, so that they can be pasted. */
+static void wrap_output(struct ctl *ctl)
+{
+    const size_t columns = ctl_stream_columns(stdout);
+    struct str rest = arena_str(ctl->arena, buf_view(&ctl->out)), line;
+    ctl->wraps_output = false;
+    buf_reset(&ctl->out);
+    while (rest.n > 0 && str_split(&rest, '\n', &line)) {
+        const bool wraps = columns > 0 && !str_starts(line, STR(COMMAND_PREFIX));
+        ctl_wrap(&ctl->out, line, wraps ? columns : SIZE_MAX);
+        buf_byte(&ctl->out, '\n');
+    }
 }
 
 /* Appends the comparison of the configurations, and returns its exit code. The client is connected
@@ -151,12 +205,14 @@ static int compare_configurations(struct ctl *ctl, const struct report_flags *fl
     if (!shadow)
         return EXIT_UNKNOWN;
 
+    const struct str_list shadow_urls = ctl->flags.urls;
     ctl_client_free(ctl);
     ctl->flags.urls = (struct str_list){ &flags->production_url, 1 };
     ctl->flags.version_check = false; /* Production is expected to run another program. */
     const int code = ctl_config_diff_servers(ctl, shadow);
     if (code == EXIT_UNKNOWN)
         err_wrap(&ctl->err, "--production.url");
+    ctl->flags.urls = shadow_urls;
     config_release(shadow);
     return code;
 }
@@ -187,11 +243,11 @@ static int complete_report(struct ctl *ctl, const struct report_flags *flags, js
         return code;
     }
 
-    ctl->wraps_output = true;
     print_report(ctl, flags, report, config_code);
     if (comparison.n)
         buf_printf(&ctl->out, "\nConfiguration, from production to the shadow:\n%.*s",
                    STR_ARG(comparison));
+    wrap_output(ctl);
     return code;
 }
 
@@ -220,12 +276,12 @@ const struct command shadow_report_command = {
     .values_bytes = sizeof(struct report_flags),
     FLAGS(shadow_report_flags),
     .help = "Compare the notifications of a shadow with those of production.\n\n"
-            "The output counts the incidents of which each side notified a receiver, and lists the "
-            "differences by cause. With -o extended it also lists the other findings. The exit "
+            "The output counts the incidents that the phase of the group timers cannot affect, and "
+            "lists each difference with the command that explains its alert. The exit "
             "code is 0 if there is no difference, 1 if there is one, and 2 after an error or if "
             "the result is unknown.",
     .examples = "% shadow report --production.url=http://alertmanager:9093\n"
-                "% shadow report --since=2d -o extended",
+                "% shadow report --since=2d --limit=20",
 };
 
 const struct command shadow_command = {
