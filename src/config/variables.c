@@ -380,6 +380,12 @@ struct str config_variables_hide(const struct config_variables *variables, struc
                 memset(hidden + at, true, value.n);
     }
 
+    /* A fragment can reach into the neighbouring words, whose rest would be unreadable. */
+    for (size_t at = 1; at < message.n; at++)
+        hidden[at] |= hidden[at - 1] && is_inside_word(message, at);
+    for (size_t at = message.n - 1; at > 0; at--)
+        hidden[at - 1] |= hidden[at] && is_inside_word(message, at);
+
     struct buf out = { 0 };
     for (size_t at = 0; at < message.n; at++) {
         if (!hidden[at])
