@@ -188,6 +188,7 @@ static bool names_kubernetes_object(struct labels labels)
         "deployment",
         "exported_pod",
         "horizontalpodautoscaler",
+        "ingress",
         "job_name",
         "node",
         "persistentvolume",
@@ -216,8 +217,10 @@ bool naming_is_transient_label(struct labels labels, struct str name)
         return has_exporter_pod(labels) && (names_object || names_host);
 
     /* The address of a static target may be all that distinguishes two clusters. */
-    const bool is_discovered = has_exporter_pod(labels) || labels_has(labels, STR("endpoint")) ||
-                               names_exporter(labels, labels_get(labels, STR("service")));
+    const bool is_discovered =
+        has_exporter_pod(labels) || labels_has(labels, STR("endpoint")) ||
+        str_starts(labels_get(labels, STR("container")), STR("kube-rbac-proxy")) ||
+        names_exporter(labels, labels_get(labels, STR("service")));
     return names_object && label.value.n > 0 && is_address(label) &&
            (is_discovered || labels_has(labels, STR("cluster")));
 }

@@ -63,6 +63,7 @@ STATIC_TARGET = {"job": "kube-state-metrics", "instance": "10.1.0.1:30080", "dep
         (example.disk(1, "/var"), {"pod": "kps-node-exporter-new"}, [NEW_ADDRESS]),
         (example.kube_state(), {}, [NEW_EXPORTER]),
         (STATIC_TARGET, {}, [NEW_ADDRESS]),
+        (STATIC_TARGET | {"container": "kube-rbac-proxy-main"}, NEW_ADDRESS, [{"deployment": "x"}]),
         (
             {"job": "cart", "pod": "cart-1", "instance": "10.1.0.3:80"},
             {},
