@@ -110,7 +110,9 @@ static bool fills_gap(const struct copy_gap_options *options, const struct point
     if (has_previous && previous_at >= options->started_at)
         return false;
 
-    const int64_t interval_ms = local->interval_ms ? local->interval_ms : peer->interval_ms;
+    int64_t interval_ms = local->interval_ms ? local->interval_ms : peer->interval_ms;
+    if (interval_ms == 0)
+        interval_ms = options->interval_ms;
     const bool has_missed_scrape = has_next ? next_at - previous_at >= interval_ms * 3 / 2
                                             : options->now - previous_at >= interval_ms;
     if (has_previous &&

@@ -8,8 +8,9 @@
 #include "tsdb/block/rechunk.h"
 
 struct copy_gap_options {
-    int64_t context_ms; /* Samples that are farther apart than this do not affect each other. */
-    wall_ms started_at; /* From its first local sample after this time, a series has no gap. */
+    int64_t context_ms;  /* Samples that are farther apart than this do not affect each other. */
+    int64_t interval_ms; /* Assumed for a series with too few samples to show its own. */
+    wall_ms started_at;  /* From its first local sample after this time, a series has no gap. */
     wall_ms now;
 };
 

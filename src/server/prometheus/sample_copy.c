@@ -71,7 +71,7 @@ struct sample_copy {
     struct storage storage;
     struct sample_copy_options options;
     mono_ms started;
-    int64_t context_ms;
+    int64_t context_ms, shortest_interval_ms;
     struct periodic_task task;
     struct copy_stats stats;
     atomic_bool is_stopping;
@@ -207,8 +207,12 @@ static void record_start(struct sample_copy *copy, const struct config *config)
 
     /* Each target is scraped within one interval after its discovery. */
     int64_t interval_ms = 0;
-    for (size_t i = 0; i < config->prometheus.jobs_count; i++)
-        interval_ms = max_i64(interval_ms, config->prometheus.jobs[i]->settings.interval_ms);
+    for (size_t i = 0; i < config->prometheus.jobs_count; i++) {
+        const int64_t job_ms = config->prometheus.jobs[i]->settings.interval_ms;
+        interval_ms = max_i64(interval_ms, job_ms);
+        if (i == 0 || job_ms < copy->shortest_interval_ms)
+            copy->shortest_interval_ms = job_ms;
+    }
     const int64_t first_scrapes_ms =
         interval_ms ? process->options->scrape.discovery_reload_interval_ms + interval_ms : 0;
     interval_ms = max_i64(interval_ms, config->global.prometheus.evaluation_interval_ms);
@@ -388,7 +392,10 @@ static bool copy_window(struct sample_copy *copy, struct copy_peer *peer, struct
     const wall_ms now = clock_wall_ms();
     const struct copy_receiver_options options = {
         .window = window,
-        .gaps = { .context_ms = copy->context_ms, .started_at = copy->plan.started_at, .now = now },
+        .gaps = { .context_ms = copy->context_ms,
+                  .interval_ms = copy->shortest_interval_ms,
+                  .started_at = copy->plan.started_at,
+                  .now = now },
         .local = tsdb_storage(copy->options.db),
         .fs = copy->options.process->fs,
         .dir = copy->options.process->options->tsdb.path,

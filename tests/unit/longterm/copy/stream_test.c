@@ -82,7 +82,10 @@ static int64_t copy(struct fixture *f, int64_t mint, int64_t maxt)
 {
     const struct copy_receiver_options options = {
         .window = { mint, maxt },
-        .gaps = { .context_ms = 300 * SECOND, .started_at = END, .now = END },
+        .gaps = { .context_ms = 300 * SECOND,
+                  .interval_ms = 10 * SECOND,
+                  .started_at = END,
+                  .now = END },
         .local = tsdb_storage(f->local),
         .fs = memfs_fs(f->disk),
         .dir = STR("local"),
@@ -176,6 +179,17 @@ static void slow_local_scrape_causes_no_counter_reset(void **state)
     end(&f);
 }
 
+static void first_scrape_of_a_series_is_not_doubled(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f);
+    scrape(f.peer, END - 20 * SECOND, END, 30 * SECOND, /*latency_ms=*/50);
+    scrape(f.local, END - 20 * SECOND + 1, END, 30 * SECOND, 0);
+    assert_int_equal(copy(&f, 0, END), 0);
+    end(&f);
+}
+
 static void any_changed_byte_fails_and_leaves_no_block(void **state)
 {
     (void)state;
@@ -195,6 +209,7 @@ int main(void)
         cmocka_unit_test(missed_scrapes_are_filled_at_every_phase),
         cmocka_unit_test(period_with_another_interval_is_not_doubled),
         cmocka_unit_test(slow_local_scrape_causes_no_counter_reset),
+        cmocka_unit_test(first_scrape_of_a_series_is_not_doubled),
         cmocka_unit_test(any_changed_byte_fails_and_leaves_no_block),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
