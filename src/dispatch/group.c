@@ -337,16 +337,13 @@ void dispatch_group_free_retired(struct dispatch *dispatcher, struct group *grou
 /* Returns true if a resolved alert has left this group before, or is too old to join it (rule 11 of
  * internals/alert-status.md). */
 static bool is_old_resolution(const struct dispatch *dispatcher, const struct alert_slot *slot,
-                              enum alert_origin origin, uint64_t group_id)
+                              uint64_t group_id, bool ignores_age)
 {
     if (alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED)
         return false;
     const struct wire_time long_ago =
         wire_time_add_ms(dispatcher->wall, -dispatcher->options.alerts_gc_ms);
-
-    /* Reloading Prometheus would not rebuild the groups of Alertmanager. */
-    const bool keeps_members = origin == ALERT_FROM_DISK && dispatcher->reloaded_only_metrics;
-    if (!keeps_members && wire_time_cmp(slot->updated_at, long_ago) < 0 &&
+    if (!ignores_age && wire_time_cmp(slot->updated_at, long_ago) < 0 &&
         alert_slot_state(slot, long_ago) == ALERT_RESOLVED)
         return true;
     return alert_store_was_notified(dispatcher->alerts, slot, group_id);
@@ -406,6 +403,12 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
                           enum alert_origin origin, enum alert_change change)
 {
     struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, slot);
+
+    /* Reloading Prometheus would not change the members of Alertmanager's groups. */
+    const struct route_cache_entry *before_reload =
+        cached ? NULL : slot->cache[ALERT_CACHE_DISPATCH];
+    const bool stays_member =
+        dispatcher->reloaded_only_metrics && before_reload && before_reload->groups > 0;
     if (!cached)
         cached = cache_entry_new(dispatcher, slot);
 
@@ -440,7 +443,7 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
         /* As in Alertmanager, a resolution that a sender repeats enters the group again. An old one
          * from a peer or the disk does not, but it still ends the incident. */
         if (origin != ALERT_FROM_SENDER &&
-            is_old_resolution(dispatcher, slot, origin, dispatch_group_id(route->id, fp))) {
+            is_old_resolution(dispatcher, slot, dispatch_group_id(route->id, fp), stays_member)) {
             const struct alert_event flushed = { .kind = ALERT_FLUSHED, .route = route->state_id };
             if (route->kind == ROUTE_CONFIGURED)
                 alert_store_apply(dispatcher->alerts, dispatcher->wall, slot, &flushed);
