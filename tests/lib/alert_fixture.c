@@ -2,6 +2,7 @@
  * effects, and advances to the next deadline or response. */
 #include "lib/alert_fixture.h"
 
+#include "base/crypto/hash.h"
 #include "base/mem.h"
 
 #include <stdio.h>
@@ -177,6 +178,7 @@ struct dispatch_config alert_fixture_read(const char *yaml)
 void alert_fixture_configure(struct alert_fixture *fixture, const char *yaml)
 {
     struct dispatch_config config = alert_fixture_read(yaml);
+    config.delivery_hash = hash_xxh64(str_c(yaml));
     alert_fixture_step(fixture,
                        &(struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &config });
     route_tree_release(fixture->routes);

@@ -355,6 +355,27 @@ static void repaired_configuration_resolves_its_alert_at_once(void **state)
     assert_time_equal(fixture.sent[0].ends_at, wall_time());
 }
 
+/* Two rollouts of almost 15 minutes do not add up. */
+static void differing_delivery_fires_after_15_minutes(void **state)
+{
+    (void)state;
+    for (int rollout = 0; rollout < 2; rollout++) {
+        fixture.inputs.delivery_differs = false;
+        run_for_s(1);
+        fixture.inputs.delivery_differs = true;
+        run_for_s(15 * 60);
+        assert_int_equal(fixture.sends, 0);
+    }
+
+    run_for_s(1);
+    assert_only_alert("TocsinDeliveryDiffers", "--no-cluster.share-alerts");
+    assert_str(labels_get(fixture.sent[0].labels, STR("severity")), "critical");
+
+    fixture.inputs.delivery_differs = false;
+    run_for_s(1);
+    assert_int_equal(fixture.resolutions, 1);
+}
+
 /* The receiver is reported as failing until 10 s, so its alert fires at 9 s and resolves at
  * 10 s. */
 static void failing_receiver_has_an_alert_until_its_warning_ends(void **state)
@@ -445,6 +466,7 @@ int main(void)
         TEST(safe_mode_alert_has_a_summary_a_link_and_a_lifetime),
         TEST(sender_failure_is_described_by_its_latest_cause),
         TEST(repaired_configuration_resolves_its_alert_at_once),
+        TEST(differing_delivery_fires_after_15_minutes),
         TEST(failing_receiver_has_an_alert_until_its_warning_ends),
         TEST(receiver_beyond_the_limit_waits_for_an_alert_to_end),
         TEST(other_alertnames_are_not_builtin),

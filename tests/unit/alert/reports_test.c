@@ -513,7 +513,8 @@ static void end_of_sharing_affects_only_copies(void **state)
                          why == ALERT_PEER_LOST ? ALERT_FIRING : ALERT_STALE);
 
         /* On expiry, only the replica that heard the sender may send a resolved notification. */
-        assert_int_equal(state_of(peer, at_s(240)), ALERT_RESOLVED);
+        assert_int_equal(state_of(peer, at_s(240)), ALERT_STALE);
+        assert_int_equal(state_of(peer, at_s(480)), ALERT_RESOLVED);
         assert_int_equal(alert_store_classify_end(peer, alert_in(peer)), ALERT_END_FORGOTTEN);
         assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_ORIGINAL);
 
@@ -528,7 +529,7 @@ static void end_of_sharing_affects_only_copies(void **state)
         share_with(peer, at_s(30));
 
         assert_int_equal(state_of(peer, at_s(30)), ALERT_RESOLVED);
-        assert_int_equal(alert_store_classify_end(peer, alert_in(peer)), ALERT_END_COPY);
+        assert_int_equal(alert_store_classify_end(peer, alert_in(peer)), ALERT_END_ORIGINAL);
     }
 }
 
@@ -1550,21 +1551,21 @@ static void flush_that_finds_nothing_new_leaves_nothing_to_save(void **state)
     assert_int_equal(alert_in(local)->save_at, 0);
 }
 
-/* An orphan is an alert that came only from a peer that is now lost. This one expires at 100 s, so
- * the local firing at 120 s is a new incident without the old acknowledgement. The store `peer`
+/* An orphan is an alert that came only from a peer that is now lost. It is stale until 200 s, so
+ * the local firing at 220 s is a new incident without the old acknowledgement. The store `peer`
  * stands for a restarted process that replays both journal records, and must agree. */
 static void firing_after_a_forgotten_orphan_is_a_new_incident(void **state)
 {
     (void)state;
     merge_from_peer(local, at_s(0), FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 100));
     alert_store_sharing_ended(local, at_s(10), ALERT_PEER_LOST);
-    flush(local, at_s(110));
-    copy_record(peer, at_s(200), ALERT_FROM_DISK);
+    flush(local, at_s(210));
+    copy_record(peer, at_s(300), ALERT_FROM_DISK);
 
-    start_firing(local, PROMETHEUS_B, at_s(120));
+    start_firing(local, PROMETHEUS_B, at_s(220));
     assert_false(acknowledgement_applies(local, at_s(5)));
 
-    copy_record(peer, at_s(200), ALERT_FROM_DISK);
+    copy_record(peer, at_s(300), ALERT_FROM_DISK);
     assert_false(acknowledgement_applies(peer, at_s(5)));
 }
 
@@ -1576,17 +1577,17 @@ static void expiry_of_an_orphan_does_not_close_the_incident_of_the_peer(void **s
     (void)state;
     merge_from_peer(local, at_s(0), FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 100));
     alert_store_sharing_ended(local, at_s(10), ALERT_PEER_LOST);
-    flush(local, at_s(110));
+    flush(local, at_s(210));
 
-    merge_from_peer(local, at_s(120),
-                    FIRING(.from = PROMETHEUS_A, .received_s = 120, .ends_s = 220));
+    merge_from_peer(local, at_s(220),
+                    FIRING(.from = PROMETHEUS_A, .received_s = 220, .ends_s = 320));
 
     assert_true(acknowledgement_applies(local, at_s(5)));
-    assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_COPY);
+    assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_ORIGINAL);
 }
 
 /* After a restart, the peer that supplied the alert may no longer share it. The alert fires until
- * it expires, and is then forgotten without a resolved notification. */
+ * it expires, is stale for one lifetime, and is then forgotten without a resolved notification. */
 static void copy_from_a_peer_is_an_orphan_after_a_restart(void **state)
 {
     (void)state;
@@ -1594,7 +1595,9 @@ static void copy_from_a_peer_is_an_orphan_after_a_restart(void **state)
     restart(local, (struct gap){ .from_s = 10, .until_s = 20 });
 
     assert_int_equal(state_of(local, at_s(99)), ALERT_FIRING);
-    assert_int_equal(state_of(local, at_s(100)), ALERT_RESOLVED);
+    assert_int_equal(state_of(local, at_s(100)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(199)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(200)), ALERT_RESOLVED);
     assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_FORGOTTEN);
 }
 

@@ -254,7 +254,7 @@ static void copy_that_expires_while_its_peer_shares_is_resolved(void **state)
 }
 
 /* An orphan is an alert that is known only from a peer that has been lost. It may still fire there,
- * so its expiry at 3m deletes the group without a notification. */
+ * so the end of its stale period at 6m deletes the group without a notification. */
 static void orphan_is_forgotten_without_a_resolution(void **state)
 {
     (void)state;
@@ -270,8 +270,8 @@ static void orphan_is_forgotten_without_a_resolution(void **state)
     assert_int_equal(groups_count(), 0);
 }
 
-/* The alert is an orphan: it is known only from a peer, which is lost at 20s. Its expiry at 3m
- * notifies nothing, but the explicit resolution that is replicated at 4m must be sent. */
+/* The alert is an orphan: it is known only from a peer, which is lost at 20s. It is forgotten
+ * at 6m, but the explicit resolution that is replicated at 7m must be sent. */
 static void resolution_of_a_forgotten_orphan_is_sent_when_it_arrives(void **state)
 {
     (void)state;
@@ -281,7 +281,7 @@ static void resolution_of_a_forgotten_orphan_is_sent_when_it_arrives(void **stat
     EXPECT_NEW_NOTIFICATIONS({ .at = "10s", .firing = "a" });
 
     alert_store_sharing_ended(replica.alerts, wall_now(), ALERT_PEER_LOST);
-    run_until("4m");
+    run_until("7m");
     RESOLVE("name=a", .from = SERVER_1, .via_peer = true, .starts_at = "0s");
     run_until("10m");
     EXPECT_NEW_NOTIFICATIONS({ .resolved = "a" });
@@ -318,6 +318,26 @@ static void orphan_inhibits_only_the_alerts_that_fired_before(void **state)
     FIRE("name=c,severity=warning");
     run_until("5m");
     EXPECT_NEW_NOTIFICATIONS({ .at = "30s", .firing = "c" });
+}
+
+/* The orphan a expires before the orphans that it inhibits. An Alertmanager would have none of
+ * them, so it would page b only when b is posted, and never c. */
+static void stale_orphan_inhibits_only_copies(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_wait = "10s", .group_interval = "1m", .repeat_interval = "1h",
+              .group_by = "[name]", .inhibit_rules = CRITICAL_INHIBITS_WARNING);
+    FIRE("name=a,severity=critical", .from = SERVER_1, .via_peer = true, .ends_at = "3m");
+    FIRE("name=b,severity=warning", .from = SERVER_1, .via_peer = true, .ends_at = "5m");
+    FIRE("name=c,severity=warning", .from = SERVER_1, .via_peer = true, .ends_at = "5m");
+    run_until("20s");
+    alert_store_sharing_ended(replica.alerts, wall_now(), ALERT_PEER_LOST);
+    run_until("4m20s");
+    EXPECT_NO_NEW_NOTIFICATIONS();
+
+    FIRE("name=b,severity=warning", .from = SERVER_1, .starts_at = "0s");
+    run_until("15m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "4m20s", .firing = "b" });
 }
 
 /* A replicated alert that is older than group_wait is flushed after 3s instead of at once, because
@@ -365,22 +385,39 @@ static void own_report_ends_the_wait_of_its_copy(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "1s", .firing = "a" });
 }
 
-/* Neither b nor c was paged. The resolution of b comes from a peer and is not sent. That of c is
- * posted directly and is sent, as it would be by Alertmanager. */
-static void copy_of_a_resolution_is_sent_only_for_a_notified_alert(void **state)
+/* Alert a was paged and b was not. Both resolutions come from a peer, which is then lost. */
+static void old_resolution_is_sent_only_for_a_notified_alert(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "10s", .group_interval = "1m", .repeat_interval = "1h");
-    FIRE("name=a");
+    FIRE("name=a", .from = SERVER_1, .via_peer = true);
     run_until("20s");
-
+    RESOLVE("name=a", .from = SERVER_1, .via_peer = true, .starts_at = "0s");
     RESOLVE("name=b", .from = SERVER_1, .via_peer = true, .starts_at = "0s");
-    run_until("1m20s");
-    EXPECT_NO_NEW_NOTIFICATIONS();
+    run_until("30s");
 
-    RESOLVE("name=c", .from = SERVER_1, .starts_at = "0s");
+    alert_store_sharing_ended(replica.alerts, wall_now(), ALERT_PEER_LOST);
     run_until("5m");
-    EXPECT_NEW_NOTIFICATIONS({ .at = "2m10s", .firing = "a", .resolved = "c" });
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1m10s", .resolved = "a" });
+}
+
+/* The warning a drops out of the log entry while b inhibits it. The receiver still has it open, and
+ * the Alertmanager that is sent the resolutions would resolve both. */
+static void warning_that_was_muted_is_resolved_through_a_peer(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_wait = "10s", .group_interval = "1m", .repeat_interval = "1h",
+              .inhibit_rules = CRITICAL_INHIBITS_WARNING);
+    FIRE("name=a,severity=warning", .from = SERVER_1);
+    run_until("20s");
+    FIRE("name=b,severity=critical", .from = SERVER_1);
+    run_until("1m20s");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1m10s", .firing = "b" });
+
+    RESOLVE("name=a,severity=warning", .from = SERVER_1, .via_peer = true, .starts_at = "0s");
+    RESOLVE("name=b,severity=critical", .from = SERVER_1, .via_peer = true, .starts_at = "20s");
+    run_until("5m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "2m10s", .resolved = "a, b" });
 }
 
 /* ---- Rule 9: groups that Alertmanager would not have ---- */
@@ -637,6 +674,47 @@ static void reload_drops_resolutions_older_than_the_gc_interval(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .resolved = "b" });
 }
 
+/* Leaves a combined server with a resolution that has waited for longer than the garbage collection
+ * interval of 30m, and with a receiver that has just recovered. */
+static void delay_resolution_on_combined_server_until_31m(void)
+{
+    replica.options.is_combined = true;
+    recreate_dispatcher();
+    CONFIGURE(.group_wait = "10s", .group_interval = "1m", .repeat_interval = "1h");
+    FIRE("name=a", .from = SERVER_1);
+    run_until("20s");
+    primary_receiver.outcome = SEND_FAIL;
+    RESOLVE("name=a", .from = SERVER_1, .starts_at = "0s");
+    run_until("31m");
+    primary_receiver.outcome = SEND_DONE;
+}
+
+/* Upstream, only Prometheus is reloaded for new rules, so Alertmanager keeps its groups. */
+static void reload_of_only_rules_keeps_a_waiting_resolution(void **state)
+{
+    (void)state;
+    delay_resolution_on_combined_server_until_31m();
+
+    reload_same_config();
+    run_until("35m");
+    EXPECT_NEW_NOTIFICATIONS({ .resolved = "a" });
+}
+
+/* The resolution may have blocked its group, so a later reload of rules must not bring it back. */
+static void reload_of_combined_routes_drops_an_old_resolution(void **state)
+{
+    (void)state;
+    delay_resolution_on_combined_server_until_31m();
+
+    CONFIGURE(.group_wait = "10s", .group_interval = "1m", .repeat_interval = "2h");
+    run_until("35m");
+    EXPECT_NO_NEW_NOTIFICATIONS();
+
+    reload_same_config();
+    run_until("40m");
+    EXPECT_NO_NEW_NOTIFICATIONS();
+}
+
 /* ---- Rule 12: repeated ends ---- */
 
 /* Server 1 of a Prometheus pair says that the alert ended at 15s, but server 2 has reported it as
@@ -724,10 +802,12 @@ int main(void)
         TEST(resolution_of_a_forgotten_orphan_is_sent_when_it_arrives),
         TEST(copy_from_a_peer_with_another_configuration_is_left_out),
         TEST(orphan_inhibits_only_the_alerts_that_fired_before),
+        TEST(stale_orphan_inhibits_only_copies),
         TEST(old_copy_waits_three_seconds_for_its_inhibitor),
         TEST(old_copy_that_rejoins_a_group_waits_three_seconds),
         TEST(own_report_ends_the_wait_of_its_copy),
-        TEST(copy_of_a_resolution_is_sent_only_for_a_notified_alert),
+        TEST(old_resolution_is_sent_only_for_a_notified_alert),
+        TEST(warning_that_was_muted_is_resolved_through_a_peer),
         TEST(first_direct_alert_in_replicated_group_gets_group_wait),
         TEST(second_replicated_alert_waits_for_group_interval),
         TEST(copy_of_a_resolution_in_flight_does_not_keep_the_group),
@@ -742,6 +822,8 @@ int main(void)
         TEST(rejected_page_drops_the_resolutions_of_unnotified_alerts),
         TEST(page_that_can_be_retried_keeps_all_resolutions),
         TEST(reload_drops_resolutions_older_than_the_gc_interval),
+        TEST(reload_of_only_rules_keeps_a_waiting_resolution),
+        TEST(reload_of_combined_routes_drops_an_old_resolution),
         TEST(repeated_end_is_sent_and_keeps_the_acknowledgement),
         TEST(repeated_end_voids_the_acknowledgement_once_all_reports_expire),
         TEST(alert_after_a_repeated_end_gets_group_wait),

@@ -136,8 +136,8 @@ static void acknowledgement_lasts_until_a_flush_finds_the_end(void **state)
                              { .at = "2h22m10s", .to = "tertiary", .firing = "a" });
 }
 
-/* The flush at 1h30s finds the silenced resolution. The primary still has the alert as firing and
- * is not paged again, but the new incident escalates. */
+/* The flush at 1h30s finds the silenced resolution. The next firing is a new incident, which is
+ * paged and escalates. */
 static void acknowledgement_ends_with_a_muted_resolution(void **state)
 {
     (void)state;
@@ -154,7 +154,8 @@ static void acknowledgement_ends_with_a_muted_resolution(void **state)
 
     FIRE("name=a");
     run_until("1h13m");
-    EXPECT_NEW_NOTIFICATIONS({ .at = "1h12m10s", .to = "secondary", .firing = "a" });
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1h2m10s", .firing = "a" },
+                             { .at = "1h12m10s", .to = "secondary", .firing = "a" });
 }
 
 /* One server of a Prometheus pair resolves the acknowledged alert, and the flush at 1h30s sends
@@ -678,8 +679,8 @@ static void steps_that_fall_due_together_are_batched(void **state)
                              { .at = "11m", .to = "secondary", .firing = "a, b, c" });
 }
 
-/* The resolution is silenced, so the receivers still have the alert as firing. As in Alertmanager,
- * the next firing does not page the primary. It does escalate again. */
+/* The resolution is silenced, so the receivers still have the alert as firing. The next firing
+ * escalates again, and the primary must get the chance to acknowledge it first. */
 static void new_incident_repeats_a_step_whose_resolution_was_muted(void **state)
 {
     (void)state;
@@ -695,7 +696,27 @@ static void new_incident_repeats_a_step_whose_resolution_was_muted(void **state)
 
     FIRE("name=a");
     run_until("1h13m");
-    EXPECT_NEW_NOTIFICATIONS({ .at = "1h12m10s", .to = "secondary", .firing = "a" });
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1h2m10s", .firing = "a" },
+                             { .at = "1h12m10s", .to = "secondary", .firing = "a" });
+}
+
+/* A peer pages the new incident before this replica's flush at 6m30s starts the steps again. */
+static void restarted_steps_do_not_repeat_the_page_of_a_peer(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_wait = "30s", .group_interval = "5m",
+              .escalation = SECONDARY_AFTER_10M_TERTIARY_AFTER_20M);
+    FIRE("name=a");
+    run_until("1m");
+    silence_for("name=a", "4m50s");
+    RESOLVE("name=a");
+    run_until("6m");
+
+    FIRE("name=a");
+    run_until("6m20s");
+    PEER_NOTIFIES(.group_key = "{}:{}", .firing = { "name=a" });
+    run_until("17m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "16m30s", .to = "secondary", .firing = "a" });
 }
 
 /* The secondary rejects the first escalation step at 10m30s, and a silence postpones the second at
@@ -1129,6 +1150,7 @@ int main(void)
         TEST(later_silence_does_not_postpone_a_step_that_failed),
         TEST(steps_that_fall_due_together_are_batched),
         TEST(new_incident_repeats_a_step_whose_resolution_was_muted),
+        TEST(restarted_steps_do_not_repeat_the_page_of_a_peer),
         TEST(reached_step_is_still_delivered_after_a_postponement),
         TEST(notification_of_a_step_describes_the_escalation),
         TEST(step_has_a_due_time_from_first_flush_until_resolution),

@@ -178,6 +178,99 @@ static void missed_rule_evaluations_are_skipped(void **state)
     end(&w);
 }
 
+/* The rules wait for samples during three evaluations. That is no overload, so it must not raise an
+ * alert about missed evaluations. */
+static void skipped_evaluations_keep_the_schedule_and_are_not_missed(void **state)
+{
+    struct fixture w;
+    (void)state;
+    begin_with_metrics(&w);
+    load_groups(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
+    const rule_time first = rule_manager_deadline(w.m);
+    for (rule_time now = first; now <= first + 20 * SECOND; now += 10 * SECOND) {
+        rule_manager_skip_due(w.m, now);
+        run_until(&w, now);
+    }
+    assert_int_equal(w.evaluated, 0);
+
+    run_until(&w, first + 30 * SECOND);
+    assert_int_equal(w.evaluated, 1);
+    assert_int_equal(w.last_at, first + 30 * SECOND);
+    assert_true(
+        metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total", "f;g") == 0);
+    end(&w);
+}
+
+/* Restarts the rules after their alert with `for: 10m` has been active for active_s. The next
+ * evaluation comes gap_s after the last. Returns the seconds from it until the alert is sent. */
+static int64_t seconds_until_sent_after_restart(struct fixture *w, int64_t active_s, int64_t gap_s)
+{
+    struct shape rule = {
+        .group = "g", .name = "A", .expr = "vector(1)", .is_alert = true, .for_ms = 600000
+    };
+    w->rules.grace_ms = 600000; /* The default of Prometheus. */
+    load_groups(w, START, &rule, 1);
+    run_until(w, rule_manager_deadline(w->m) + active_s * SECOND);
+
+    const rule_time resumed_at = w->last_at + gap_s * SECOND;
+    rule_manager_free(w->m);
+    w->m = rule_manager_new(NULL, /*has_peers=*/false);
+    rule.restores = true;
+    load_groups(w, resumed_at - SECOND, &rule, 1);
+
+    w->sent = 0;
+    while (w->sent == 0 && w->last_at < resumed_at + 3600 * SECOND)
+        run_until(w, rule_manager_deadline(w->m));
+    return (w->last_at - resumed_at) / SECOND;
+}
+
+/* After a short restart, the alert fires when it would have without one. Otherwise it waits for the
+ * grace period from the second evaluation, as in Prometheus. */
+static void pending_alert_keeps_its_time_only_across_a_short_restart(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t short_restart_ms, gap_s, expected_s;
+    } cases[] = {
+        { .short_restart_ms = 300000, .gap_s = 280, .expected_s = 600 - 100 - 280 },
+        { .short_restart_ms = 300000, .gap_s = 290, .expected_s = 10 + 600 },
+        { .short_restart_ms = 0, .gap_s = 10, .expected_s = 10 + 600 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct fixture w;
+        begin(&w);
+        w.rules.short_restart_ms = cases[i].short_restart_ms;
+        assert_int_equal(seconds_until_sent_after_restart(&w, /*active_s=*/100, cases[i].gap_s),
+                         cases[i].expected_s);
+        end(&w);
+    }
+}
+
+/* Prometheus restores after the second evaluation and fires at the third. With complete samples, an
+ * alert fires at the first if it was firing or has become due, and otherwise at its usual time. */
+static void complete_samples_restore_alerts_at_the_first_evaluation(void **state)
+{
+    (void)state;
+    static const struct {
+        bool restores_at_once;
+        int64_t active_s, expected_s;
+    } cases[] = {
+        { .restores_at_once = false, .active_s = 700, .expected_s = 20 },
+        { .restores_at_once = true, .active_s = 700, .expected_s = 0 },
+        { .restores_at_once = true, .active_s = 590, .expected_s = 0 },
+        { .restores_at_once = true, .active_s = 100, .expected_s = 600 - 100 - 30 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct fixture w;
+        begin(&w);
+        w.rules.short_restart_ms = 300000;
+        w.rules.restores_at_once = cases[i].restores_at_once;
+        assert_int_equal(seconds_until_sent_after_restart(&w, cases[i].active_s, /*gap_s=*/30),
+                         cases[i].expected_s);
+        end(&w);
+    }
+}
+
 /* After the clock is set back by an hour, the next evaluation is at most one interval (10 s)
  * away. */
 static void rule_schedule_follows_clock_rollback(void **state)
@@ -817,6 +910,9 @@ int main(void)
         cmocka_unit_test(longer_for_duration_makes_firing_alert_pending),
         cmocka_unit_test(rule_evaluations_have_a_fixed_offset),
         cmocka_unit_test(missed_rule_evaluations_are_skipped),
+        cmocka_unit_test(skipped_evaluations_keep_the_schedule_and_are_not_missed),
+        cmocka_unit_test(pending_alert_keeps_its_time_only_across_a_short_restart),
+        cmocka_unit_test(complete_samples_restore_alerts_at_the_first_evaluation),
         cmocka_unit_test(rule_schedule_follows_clock_rollback),
         cmocka_unit_test(changed_rule_group_inherits_alert_state),
         cmocka_unit_test(reloaded_rule_group_waits_for_running_old_version),

@@ -59,6 +59,27 @@ static void startup_waits_longer_for_metrics_while_a_peer_is_ready(void **state)
         assert_int_equal(policy_startup_waits(&cases[i].state), cases[i].waits);
 }
 
+/* A rollout must wait for the copy of samples, but a shard must keep a ready replica. */
+static void startup_waits_for_samples_while_its_shard_is_ready(void **state)
+{
+    (void)state;
+    static const struct {
+        struct startup_state state;
+        bool waits;
+    } cases[] = {
+        { { .waited_ms = 3600000, .child_copying = true, .shard_ready = true }, true },
+        { { .waited_ms = 0, .shard_ready = true }, false },
+        { { .waited_ms = 4999, .child_copying = true }, true },
+        { { .waited_ms = 5000, .child_copying = true }, false },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct startup_state startup = cases[i].state;
+        startup.child_ready = true;
+        startup.peer_ready = true;
+        assert_int_equal(policy_startup_waits(&startup), cases[i].waits);
+    }
+}
+
 static void sender_is_killed_only_for_growth_under_pressure(void **state)
 {
     (void)state;
@@ -118,6 +139,7 @@ int main(void)
         cmocka_unit_test(missing_heartbeat_is_a_hang_sooner_than_a_stalled_thread),
         cmocka_unit_test(supervisor_measures_memory_more_often_near_the_limit),
         cmocka_unit_test(startup_waits_longer_for_metrics_while_a_peer_is_ready),
+        cmocka_unit_test(startup_waits_for_samples_while_its_shard_is_ready),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
