@@ -401,8 +401,8 @@ static bool add_report(struct alert_reports **address, struct wire_time now, wal
         set->local = (struct alert_local){ .received_at = set->local.received_at,
                                            .fired_at = set->local.fired_at };
 
-        /* A rule's report from before the start is like one from this replica's disk (rule 5). */
-        if (!report.resolved && report.group && wire_time_to_ms(report.updated_at) < started_at)
+        /* A report from before the start is like one from this replica's disk (rule 5). */
+        if (!report.resolved && wire_time_to_ms(report.updated_at) < started_at)
             set->local.stale_until = stale_end_of(&report);
     }
 

@@ -1601,6 +1601,21 @@ static void copy_from_a_peer_is_an_orphan_after_a_restart(void **state)
     assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_FORGOTTEN);
 }
 
+/* A load balancer sent the last renewal before an outage to a peer. The sender may still be down
+ * when that renewal expires, so its expiry must not resolve the alert. */
+static void old_renewal_from_a_peer_keeps_the_stale_period(void **state)
+{
+    (void)state;
+    post(local, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 100));
+    restart(local, (struct gap){ .from_s = 30, .until_s = 110 });
+
+    merge_from_peer(local, at_s(111),
+                    FIRING(.from = PROMETHEUS_A, .received_s = 25, .ends_s = 125));
+
+    assert_int_equal(state_of(local, at_s(224)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(225)), ALERT_RESOLVED);
+}
+
 /* The peer's alert expired while this process was frozen and could receive no re-sends. It is
  * forgotten without a resolved notification. */
 static void copy_from_a_peer_is_an_orphan_after_a_suspension(void **state)
@@ -2981,6 +2996,7 @@ int main(void)
         TEST(firing_after_a_forgotten_orphan_is_a_new_incident),
         TEST(expiry_of_an_orphan_does_not_close_the_incident_of_the_peer),
         TEST(copy_from_a_peer_is_an_orphan_after_a_restart),
+        TEST(old_renewal_from_a_peer_keeps_the_stale_period),
         TEST(copy_from_a_peer_is_an_orphan_after_a_suspension),
         TEST(report_of_a_lost_peers_rule_is_no_orphan),
         TEST(late_failure_of_a_resolution_spares_the_next_incident),
