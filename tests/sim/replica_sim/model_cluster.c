@@ -155,8 +155,11 @@ int64_t model_earliest_flush_ms(const struct judge *judge, const struct message 
 {
     const int64_t wait_ms = peer_wait_ms(judge, message->node, message->sent_ms);
     if (model_is_fault_free_except(judge, SENDER_FAULTS, message->sent_ms, message->sent_ms) &&
-        !may_retry(judge, message->group, message->sent_ms))
-        return message->sent_ms - wait_ms - PROPAGATION_MS - judge->scenario->receiver_latency_ms;
+        !may_retry(judge, message->group, message->sent_ms)) {
+        if (wait_ms > 0)
+            return message->sent_ms - wait_ms - GUARANTEE_MS;
+        return message->sent_ms - PROPAGATION_MS - judge->scenario->receiver_latency_ms;
+    }
 
     /* The timeout of a flush does not necessarily run during a pause. */
     const struct periods pauses = model_faults(judge, message->node, PAUSES);
