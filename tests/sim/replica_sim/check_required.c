@@ -309,7 +309,14 @@ static int64_t failover_deadline_ms(const struct subject *subject, int64_t due_m
             periods_overlap(replica->alerts[subject->alert].may_mute, due_ms, until_ms) ||
             !is_new_group(subject, node, due_ms))
             return NEVER;
-        flush_ms = later(flush_ms, firing.start + scenario->group_wait_ms);
+
+        /* A timer may stand still during a suspension. A replica that has resumed keeps its
+         * turn. */
+        int64_t timer_ms = firing.start + scenario->group_wait_ms;
+        FOR_EACH (pause, judge->history->machines[node].faults[FAULT_SUSPENSION])
+            if (pause->end > firing.start && pause->end < timer_ms + FAILOVER_MS)
+                timer_ms += pause->end - later(pause->start, firing.start);
+        flush_ms = later(flush_ms, timer_ms);
     }
 
     /* The replica that takes over can fail as well. */
