@@ -252,7 +252,6 @@ def first_failure(program, seeds):
     result = subprocess.run(command, capture_output=True, text=True)
     if result.returncode == 0:
         return None
-    # The summary omits the expected failures of known faults.
     found = re.search(r"^failed.*|fatal: .*", result.stdout + result.stderr, re.MULTILINE)
     return " ".join(found[0].split()) if found else f"exit status {result.returncode}"
 

@@ -36,7 +36,6 @@ static size_t selected_alert = ALERTS;
 static struct period selected_period = { 0, NEVER };
 static bool has_mute_action;
 static struct summary *summary;
-static unsigned unexpected_passes;
 
 static void choose_short_timers(struct scenario *scenario, struct rng *rng)
 {
@@ -173,25 +172,9 @@ static void run_phases(struct sim *sim)
     sim->history.end_ms = sim->now_ms;
 }
 
-/* Removes the expected failures of a seed from its verdict, and reports those that are missing. */
-static void apply_known_faults(uint64_t seed, struct verdict *verdict)
-{
-    for (const struct known_fault *known = known_faults; known->name; known++) {
-        if (known->seed != seed || known->mute_action != has_mute_action)
-            continue;
-        const bool has_failed = verdict->failed & BIT(known->check);
-        printf("seed=%#llx %s [%s]: %s\n", (unsigned long long)seed,
-               has_failed ? "expected failure" : "UNEXPECTED PASS", check_name(known->check),
-               known->name);
-        verdict->failed &= ~BIT(known->check);
-        if (!has_failed)
-            unexpected_passes++;
-    }
-}
-
-/* Runs and judges one seed, and returns true if it passes. With `verbose`, it traces the alert that
+/* Runs and judges one seed, and returns the verdict. With `verbose`, it traces the alert that
  * --alert selects, or all alerts. */
-static bool simulate(uint64_t seed, bool verbose)
+static struct verdict simulate(uint64_t seed, bool verbose)
 {
     struct sim *sim = MEM_NEW(struct sim);
     alert_set explained = 0;
@@ -214,10 +197,9 @@ static bool simulate(uint64_t seed, bool verbose)
 
     if (!sim->verdict.failed)
         sim->verdict = judge_history(&sim->history, explained);
-    apply_known_faults(seed, &sim->verdict);
     summary_add(summary, seed, sim->verdict);
-    const bool passed = !sim->verdict.failed;
-    if (!passed || verbose)
+    const struct verdict verdict = sim->verdict;
+    if (verdict.failed || verbose)
         print_scenario(&sim->scenario);
 
     sim->traced = 0;
@@ -227,18 +209,28 @@ static bool simulate(uint64_t seed, bool verbose)
     driver_release_configs(sim);
     arena_deinit(&sim->arena);
     mem_free(sim);
-    return passed;
+    return verdict;
 }
 
-/* Returns true if each known fault fails its check and no other. */
+static bool passes(uint64_t seed, bool verbose)
+{
+    return !simulate(seed, verbose).failed;
+}
+
+/* Returns true if the seed of each known fault still shows it, and fails no check. */
 static bool run_known_faults(void)
 {
     bool ok = true;
-    for (const struct known_fault *known = known_faults; known->name; known++) {
-        has_mute_action = known->mute_action;
-        ok &= simulate(known->seed, /*verbose=*/false);
+    for (size_t i = 0; i < ARRAY_LEN(known_faults); i++) {
+        const struct known_fault *known = &known_faults[i];
+        const struct verdict verdict = simulate(known->seed, /*verbose=*/false);
+        const bool is_shown = verdict.counted & BIT(known->check);
+        if (!is_shown)
+            printf("seed=%#llx UNEXPECTED PASS [%s]\n", (unsigned long long)known->seed,
+                   check_name(known->check));
+        ok &= is_shown && !verdict.failed;
     }
-    return ok && unexpected_passes == 0;
+    return ok;
 }
 
 /* Applies an option that limits the trace. Returns false for any other option or a bad value. */
@@ -279,6 +271,6 @@ int main(int argc, char **argv)
         return run_known_faults() ? 0 : 1;
 
     const char *program = has_mute_action ? "replica_sim --mute-action" : "replica_sim";
-    const int status = seeds_main(argc, argv, program, /*seeds=*/200, simulate);
+    const int status = seeds_main(argc, argv, program, /*seeds=*/200, passes);
     return summary_print(summary) ? status : 1;
 }

@@ -1,8 +1,8 @@
 /* The checks of a run, its verdict, and the summary of all seeds.
  *
- * A missing or late notification always fails its seed. So does an unwanted one, unless it is noise:
- * a duplicate that at-least-once delivery allows, or the result of several kinds of fault. Noise is
- * counted, and the share of seeds that have it is limited. */
+ * A missing or late notification always fails its seed. So does an unwanted one, unless it is
+ * noise: a duplicate that at-least-once delivery allows, or the result of several kinds of fault.
+ * Noise is counted, and the share of seeds that have it is limited. */
 #ifndef TOCSIN_TESTS_SIM_REPLICA_SIM_VERDICT_H
 #define TOCSIN_TESTS_SIM_REPLICA_SIM_VERDICT_H
 
@@ -31,6 +31,10 @@ enum check {
     CHECK_BUSY_LOOP,
     CHECK_WRONG_OUTCOME,
 
+    /* These are the faults of known_faults.h. */
+    CHECK_KNOWN_RESUMED_STEPS,
+    CHECK_KNOWN_BACKDATED_OUTCOME,
+
     /* The remaining checks find unwanted notifications that faults can cause. */
     CHECK_FALSE_PAGE,
     CHECK_FALSE_RESOLUTION,
@@ -50,6 +54,11 @@ enum check {
 static inline bool check_is_unwanted(enum check check)
 {
     return check >= CHECK_FALSE_PAGE;
+}
+
+static inline bool check_is_known_fault(enum check check)
+{
+    return check >= CHECK_KNOWN_RESUMED_STEPS && !check_is_unwanted(check);
 }
 
 static inline bool check_is_duplicate(enum check check)
