@@ -32,7 +32,7 @@ FAULTS = [
     (
         "state: an alert fires although another source has resolved it",
         "alert/reports.c",
-        "if (!resolution || resolution->no_data)",
+        "if (!resolution || alert_report_ends_only_itself(resolution))",
         "if (true)",
     ),
     (
@@ -44,8 +44,8 @@ FAULTS = [
     (
         "state: the resolution from a peer's rule does not end a replica's own report",
         "alert/reports.c",
-        "(!resolution->group || resolution->group == ALERT_GROUP_BUILTIN)",
-        "true",
+        "firing->stands && !resolution->group",
+        "firing->stands",
     ),
     (
         "state: a repeated end closes the incident",
@@ -86,14 +86,26 @@ FAULTS = [
     (
         "copies: an orphan is resolved",
         "alert/store.c",
-        "if (local->is_orphan) return ALERT_END_FORGOTTEN;",
+        "if (slot->reports->local.is_orphan) return ALERT_END_FORGOTTEN;",
         "",
     ),
     (
-        "copies: the copy of a resolution is never sent",
+        "copies: a resolution from before a restart is never sent",
         "dispatch/notify/stages.c",
         "ALERT_END_ORIGINAL || may_be_open(entry, alert)",
         "ALERT_END_ORIGINAL",
+    ),
+    (
+        "copies: the resolution of an alert that was muted is not sent",
+        "alert/store.c",
+        "return predates_gap(store, slot) ?",
+        "return true ?",
+    ),
+    (
+        "copies: combined servers stop sharing during a rollout",
+        "gossip/meta.c",
+        "&& !(a->is_combined && b->is_combined)",
+        "",
     ),
     (
         "state: a renewal is saved too late",
@@ -110,7 +122,7 @@ FAULTS = [
     (
         "state: an acknowledgement covers later incidents",
         "silence/ack.c",
-        "&& names_incident(list->v[i], began_at)",
+        "&& names_incident(list->v[i], incident)",
         "",
     ),
     (
@@ -172,6 +184,12 @@ FAULTS = [
         "alert/reports.c",
         "ALERT_STEPS_STARTED && !alert_period_is_open(route.steps)",
         "ALERT_STEPS_STARTED",
+    ),
+    (
+        "escalation: steps start again without the primary receiver",
+        "dispatch/notify/stages.c",
+        "flush->select || !state->steps.closed_at",
+        "flush->select || !state->postponed_step",
     ),
     (
         "escalation: a muted step is not postponed",

@@ -42,7 +42,6 @@ static void check_left_open(const struct receiver_state *state, size_t node, int
 {
     struct judge *judge = state->judge;
     const struct replica_model *replica = &judge->replicas[node];
-    const struct machine_history *machine = &judge->history->machines[node];
     FOR_EACH_ALERT (alert, state->open) {
         const struct alert_model *model = &replica->alerts[alert];
         struct periods may_wait = periods_or(judge->arena, model->may_be_unresolved,
@@ -59,10 +58,7 @@ static void check_left_open(const struct receiver_state *state, size_t node, int
             !knows_last(state, node, firing.end - 1, send_window.end))
             continue;
 
-        /* A reload or restart builds the groups from the alerts that have not been collected. */
-        const bool is_rebuilt = periods_overlap(machine->reloads, firing.end, send_window.end) ||
-                                !periods_cover(machine->running, firing.end - 1, send_window.end);
-        if (!is_rebuilt || send_window.end <= judge->scenario->alerts_gc_ms)
+        if (!model_may_drop_resolution(judge, node, firing.end, send_window.end))
             judge_fail(judge, CHECK_LEFT_OPEN, node, alert, send_window.end,
                        "%s is due the resolution since %.3f s", receiver_name(state->receiver),
                        seconds(send_window.start));

@@ -454,13 +454,29 @@ static bool alertmanager_logs_resolution(const struct subject *subject, struct p
     return resolved_ms < exit_ms && is_logged_in_gap(subject, resolved_ms, gap);
 }
 
-/* If Alertmanager would have logged the resolution between two incidents, the second one needs its
- * own notification. That is required until the replica may have lost its data. */
+/* Returns true if the receiver has escalation steps, and a flush within the gap certainly ends
+ * them. It does so even if the alert is muted. */
+static bool ends_escalation(const struct subject *subject, struct period gap)
+{
+    const struct judge *judge = subject->judge;
+    if (subject->receiver != RECEIVER_PAGER ||
+        !(subject->group_history->receivers & BIT(RECEIVER_STEP1)) ||
+        model_has_fault(judge, ~(SENDER_FAULTS | BIT(FAULT_RELOAD)), 0, NEVER))
+        return false;
+
+    const struct periods resolved =
+        periods_without(judge->arena, subject->can_send, subject->model->may_be_unresolved);
+    return first_send_window(subject, resolved, gap.start).end < gap.end;
+}
+
+/* If Alertmanager would have logged the resolution between two incidents, or if the steps start
+ * again, the second one needs its own notification. That is required until the replica may have
+ * lost its data. */
 static void check_new_incidents(const struct subject *subject)
 {
     const struct judge *judge = subject->judge;
     FOR_EACH (gap, judge->ended[subject->alert]) {
-        if (!alertmanager_logs_resolution(subject, *gap))
+        if (!alertmanager_logs_resolution(subject, *gap) && !ends_escalation(subject, *gap))
             continue;
 
         /* A replica with a wrong clock can log the alert as firing again within the gap. */
@@ -670,7 +686,6 @@ static void check_resolution(const struct subject *subject, const struct message
                              const struct message *next, struct periods resolution_due)
 {
     struct judge *judge = subject->judge;
-    const struct machine_history *machine = &judge->history->machines[subject->node];
     const struct period send_window = first_send_window(subject, resolution_due, page->sent_ms);
     const int64_t next_message_ms = next ? next->sent_ms : NEVER;
     if (next_message_ms <= send_window.end)
@@ -693,11 +708,7 @@ static void check_resolution(const struct subject *subject, const struct message
     if (!can_repeat && send_window.end > page->sent_ms + 2 * judge->scenario->repeat_interval_ms)
         return;
 
-    /* A reload or restart builds the groups from the alerts that have not been
-     * garbage-collected. Time starts at 0, so no collection runs before alerts_gc_ms. */
-    const bool is_rebuilt = periods_overlap(machine->reloads, firing.end, send_window.end) ||
-                            !periods_cover(machine->running, firing.end - 1, send_window.end);
-    if (is_rebuilt && send_window.end > judge->scenario->alerts_gc_ms)
+    if (model_may_drop_resolution(judge, subject->node, firing.end, send_window.end))
         return;
 
     judge_fail(judge, CHECK_RESOLUTION_MISSED, subject->node, subject->alert, send_window.end,
@@ -730,6 +741,39 @@ static void check_resolutions(const struct subject *subject)
         check_resolution(subject, page, NULL, resolution_due);
 }
 
+/* An alert drops out of the notification log while it is muted. If it ends unmuted and its group is
+ * still open at the pager, the next message must resolve it, whichever replica received the end. */
+static void check_omitted_resolutions(const struct subject *subject)
+{
+    struct judge *judge = subject->judge;
+    const struct message *page = NULL;
+    FOR_EACH (message, subject->group_history->messages[RECEIVER_PAGER]) {
+        if (message->response != RESPONSE_ACCEPTED)
+            continue;
+        if (lists_firing(message, subject->alert) || lists_resolved(message, subject->alert)) {
+            page = is_page(message, subject->alert) ? message : NULL;
+            continue;
+        }
+        if (!page)
+            continue;
+
+        const struct period firing = periods_next(subject->model->must_fire, page->sent_ms);
+        const bool has_ended =
+            firing.start <= page->sent_ms &&
+            !periods_overlap(subject->model->may_be_unresolved,
+                             model_earliest_flush_ms(judge, message), message->sent_ms);
+        const bool has_log_entry =
+            message->sent_ms < page->sent_ms + 2 * judge->scenario->repeat_interval_ms;
+        if (message->node == subject->node && has_ended && has_log_entry &&
+            periods_cover(subject->unmuted, firing.end - 1, message->sent_ms) &&
+            model_is_fault_free_except(judge, SENDER_FAULTS, page->sent_ms, message->sent_ms))
+            judge_fail(judge, CHECK_RESOLUTION_MISSED, subject->node, subject->alert,
+                       message->sent_ms, "pager got a message that omits the resolution");
+        if (!message->firing)
+            page = NULL;
+    }
+}
+
 /* Checks that a receiver has got every notification of an alert that one replica had to send. A
  * fallback needs no repeats, and the chat integration has send_resolved: false. */
 static void check_subject(struct judge *judge, size_t node, size_t alert, enum receiver receiver)
@@ -745,8 +789,10 @@ static void check_subject(struct judge *judge, size_t node, size_t alert, enum r
 
     check_unlisted(&subject);
     check_new_incidents(&subject);
-    if (receiver == RECEIVER_PAGER)
+    if (receiver == RECEIVER_PAGER) {
         check_group_reopens(&subject);
+        check_omitted_resolutions(&subject);
+    }
     if (receiver == RECEIVER_PAGER && (subject.group_history->receivers & BIT(RECEIVER_STEP1)))
         check_postponements(&subject);
     if (receiver != RECEIVER_FALLBACK)

@@ -104,6 +104,12 @@ static inline int64_t longest_peer_wait_ms(const struct scenario *scenario)
     return (int64_t)(scenario->nodes - 1) * scenario->peer_timeout_ms;
 }
 
+/* Returns the changes of configuration that stop the sharing of alerts. */
+static inline fault_set separating_changes(const struct judge *judge)
+{
+    return judge->scenario->is_combined ? NO_FAULTS : BIT(FAULT_ROLLOUT);
+}
+
 /* Returns when a replica next exits, at or after at_ms. */
 static inline int64_t next_exit_ms(const struct judge *judge, size_t node, int64_t at_ms)
 {
@@ -166,6 +172,10 @@ struct period model_has_write(const struct judge *judge, enum write_kind kind, s
 /* Returns the period in which the replica must have the log entry of a message, or a later one. */
 struct period model_has_logged(const struct judge *judge, const struct message *message,
                                size_t node);
+
+/* Returns true if a replica may lose, by `to`, an alert that was resolved at `from`. A reload or a
+ * restart builds the groups from the alerts that have not been garbage-collected. */
+bool model_may_drop_resolution(const struct judge *judge, size_t node, int64_t from, int64_t to);
 
 /* Returns the longest time from a flush around at_ms until the replica must have sent. */
 int64_t model_send_delay_ms(const struct judge *judge, size_t node, int64_t at_ms);

@@ -108,6 +108,7 @@ static void choose_scenario(struct sim *sim)
     scenario->network_delay_max_ms = scenario->network_delay_min_ms + PICK(rng, 1, 20, 50);
     scenario->receiver_latency_ms = PICK(rng, 20, 200, 2000);
     scenario->skew_max_ms = PICK(rng, 3000, 60000, 600000);
+    scenario->is_combined = random_one_in(rng, 2) && !scenario->alertmanagers;
 
     /* Alertmanager rejects a configuration with mute_action. */
     scenario->mute_action = has_mute_action;
@@ -129,7 +130,7 @@ static void print_scenario(const struct scenario *scenario)
     for (enum fault_kind kind = 0; kind < FAULT_KINDS; kind++)
         if (scenario->faults & BIT(kind))
             printf(" %s", fault_name(kind));
-    printf("%s%s%s\n", scenario->faults ? "" : " none",
+    printf("%s%s%s%s\n", scenario->faults ? "" : " none", scenario->is_combined ? "; combined" : "",
            scenario->pair_has_one_url ? "; one URL" : "",
            scenario->pair_is_split ? "; split pair" : "");
 }

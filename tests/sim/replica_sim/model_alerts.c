@@ -54,7 +54,7 @@ static struct period period_with_report(const struct judge *judge, const struct 
             continue;
 
         /* Replicas whose configurations differ may drop each other's reports. */
-        if (origin != node)
+        if (origin != node && !judge->scenario->is_combined)
             FOR_EACH_REPLICA (judge, other) {
                 const struct periods rollout =
                     judge->history->machines[other].faults[FAULT_ROLLOUT];
@@ -216,7 +216,7 @@ static int64_t forgotten_until_ms(const struct judge *judge, const struct report
                                   size_t node, int64_t expiry_ms)
 {
     const struct alert_history *alert = &judge->history->alerts[report->alert];
-    fault_set causes = BIT(FAULT_ROLLOUT);
+    fault_set causes = separating_changes(judge);
     if (alert->source != SOURCE_RULES)
         causes |= PROCESS_FAULTS | NETWORK_FAULTS | BIT(FAULT_CLOCK_SKEW);
     if (!model_has_fault(judge, causes, report->sent_ms - RECOVERY_MS, expiry_ms))
@@ -336,7 +336,8 @@ static void add_outages(struct judge *judge, size_t node, size_t alert, struct p
 {
     const struct alert_history *alert_history = &judge->history->alerts[alert];
     struct alert_model *model = &judge->replicas[node].alerts[alert];
-    const fault_set excuses = BIT(FAULT_SCRAPE_FAILURE) | BIT(FAULT_ROLLOUT) | NETWORK_FAULTS;
+    const fault_set excuses =
+        BIT(FAULT_SCRAPE_FAILURE) | separating_changes(judge) | NETWORK_FAULTS;
     FOR_EACH (outage, outages) {
         int64_t end_ms = earlier(outage->end + judge->scenario->lifetime_ms - GUARANTEE_MS,
                                  periods_next(alert_history->incidents, outage->start).end);
@@ -621,7 +622,7 @@ static void model_inhibition(struct judge *judge, size_t node, size_t inhibitor,
     FOR_EACH_REPLICA (judge, other) {
         const struct periods reported = reported_since_start(judge, other, inhibitor);
         const struct periods gaps =
-            model_faults(judge, other, PROCESS_FAULTS | NETWORK_FAULTS | BIT(FAULT_ROLLOUT));
+            model_faults(judge, other, PROCESS_FAULTS | NETWORK_FAULTS | separating_changes(judge));
         first_gap_ms = earlier(first_gap_ms, periods_next(gaps, 0).start);
         FOR_EACH (period, reported)
             FOR_EACH_REPLICA (judge, peer)

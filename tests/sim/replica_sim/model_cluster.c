@@ -227,6 +227,19 @@ struct period model_has_logged(const struct judge *judge, const struct message *
     return model_has_write(judge, WRITE_LOG_ENTRY, message->node, message->confirmed_ms, node);
 }
 
+bool model_may_drop_resolution(const struct judge *judge, size_t node, int64_t from, int64_t to)
+{
+    /* In combined mode, a reload with the same delivery stands for one of Prometheus. */
+    const struct machine_history *machine = &judge->history->machines[node];
+    const bool reloads_alerting =
+        !judge->scenario->is_combined || periods_overlap(machine->faults[FAULT_ROLLOUT], 0, to);
+    const bool is_rebuilt = (reloads_alerting && periods_overlap(machine->reloads, from, to)) ||
+                            !runs_throughout(judge, node, from - 1, to);
+
+    /* Time starts at 0, so no collection runs before alerts_gc_ms. */
+    return is_rebuilt && to > judge->scenario->alerts_gc_ms;
+}
+
 /* ---- Availability ---- */
 
 /* Returns the periods in which a replica has certainly finished waiting for gossip to settle. That
@@ -322,8 +335,8 @@ static void model_link(struct judge *judge, size_t from, size_t to)
         return;
 
     const struct periods rollout =
-        periods_or(arena, judge->history->machines[from].faults[FAULT_ROLLOUT],
-                   judge->history->machines[to].faults[FAULT_ROLLOUT]);
+        periods_or(arena, model_faults(judge, from, separating_changes(judge)),
+                   model_faults(judge, to, separating_changes(judge)));
     replica->sharing[to] =
         periods_without(arena, replica->connected[to], periods_shift(arena, rollout, 0, SETTLE_MS));
 }
