@@ -68,6 +68,32 @@ def test_alerts_are_shared_only_while_receivers_match():
     )
 
 
+def test_combined_servers_share_alerts_and_report_a_difference():
+    sink = Sink()
+    config = CONFIG.format(url=sink.url, wait="1s", interval="10s") + "scrape_configs: []\n"
+    cluster = Cluster(
+        "tocsin", "tocsin", sink=sink, config=config, extra=["--web.enable-lifecycle"]
+    )
+    first, second = cluster.nodes
+
+    def wait_for_differing_peers(count):
+        for node in cluster.nodes:
+            wait_for(
+                f"{node.name} has {count} differing peers",
+                lambda n=node: samples(n.port)["tocsin_cluster_differing_peers"] == count,
+                deadline=40,
+                every=0.1,
+            )
+
+    reload(second, cluster.config.replace(cluster.sink.url, cluster.sink.url + "/new"))
+    wait_for_differing_peers(1)
+    cluster.fire(["first"], to=[first])
+    wait_for("the alert is shared", lambda: "first" in alert_names(second), deadline=40)
+
+    reload(second, cluster.config)
+    wait_for_differing_peers(0)
+
+
 def test_different_template_files_stop_sharing():
     """Both replicas have the same configuration, but a.tmpl holds each one's own name."""
     cluster = Cluster("tocsin", "tocsin")
