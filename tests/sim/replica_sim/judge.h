@@ -44,6 +44,7 @@ struct alert_model {
     struct periods unresolved;  /* A resolved notification would be false. */
     struct periods may_fire;    /* Alertmanager may have the alert as firing. */
     struct periods may_inhibit; /* As may_fire, unless a rule was evaluated without the alert. */
+    struct periods may_be_stale;
     struct periods may_be_unresolved; /* It may be firing, stale or forgotten. */
     struct periods fires_on_peer;     /* Only peers are sent the alert, and it must fire there. */
     struct periods must_continue;     /* As must_fire, but a repeated end does not interrupt it. */

@@ -321,6 +321,12 @@ static void add_possible_firing(struct judge *judge, const struct report *report
                 earlier(fires_until_ms, fires_upstream_until_ms));
     periods_add(judge->arena, &model->may_be_unresolved, received.first_ms, unresolved_until_ms);
 
+    /* A copy from a lost peer is stale for one lifetime before it is forgotten. */
+    const int64_t orphan_limit_ms =
+        expiry_ms + later(scenario->lifetime_ms, scenario->resolve_timeout_ms);
+    periods_add(judge->arena, &model->may_be_stale, inhibits_until_ms,
+                earlier(unresolved_until_ms, later(limit_ms, orphan_limit_ms)));
+
     /* While this report fires, a sender may still re-send the resolution of another, earlier
      * firing. */
     FOR_EACH (end, alert->reports)
@@ -647,6 +653,11 @@ static void model_inhibition(struct judge *judge, size_t node, size_t inhibitor,
     target_model->must_suppress = periods_or(arena, target_model->must_suppress, certain);
     target_model->may_mute = periods_or(arena, target_model->may_mute,
                                         periods_and(arena, inhibitor_model->may_inhibit, possible));
+
+    /* A stale alert inhibits only copies, which an Alertmanager would not have. */
+    const struct periods as_copy = periods_without(arena, inhibitor_model->may_be_stale,
+                                                   reported_since_start(judge, node, target));
+    target_model->may_mute = periods_or(arena, target_model->may_mute, as_copy);
 }
 
 void model_alerts(struct judge *judge)
