@@ -180,7 +180,7 @@ static struct periods step_due(const struct subject *subject)
 }
 
 /* Returns the periods in which the replica has failed to send the alert's resolution to the pager,
- * and the pager still fails. */
+ * and the pager still fails. A repeated end does not count. */
 static struct periods resolution_undelivered(const struct subject *subject)
 {
     const struct judge *judge = subject->judge;
@@ -189,7 +189,7 @@ static struct periods resolution_undelivered(const struct subject *subject)
         const struct period outage =
             periods_next(subject->group_history->outages, message->sent_ms);
         const struct period able = periods_next(subject->can_send, message->sent_ms);
-        if (message->node == subject->node && lists_resolved(message, subject->alert) &&
+        if (message->node == subject->node && model_ends_incident(judge, message, subject->alert) &&
             later(outage.start, able.start) <= message->sent_ms)
             periods_add(judge->arena, &result, message->sent_ms, earlier(outage.end, able.end));
     }
