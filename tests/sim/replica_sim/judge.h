@@ -44,6 +44,7 @@ struct alert_model {
     struct periods unresolved;  /* A resolved notification would be false. */
     struct periods may_fire;    /* Alertmanager may have the alert as firing. */
     struct periods may_inhibit; /* As may_fire, unless a rule was evaluated without the alert. */
+    struct periods may_be_stale;
     struct periods may_be_unresolved; /* It may be firing, stale or forgotten. */
     struct periods fires_on_peer;     /* Only peers are sent the alert, and it must fire there. */
     struct periods must_continue;     /* As must_fire, but a repeated end does not interrupt it. */
@@ -102,6 +103,12 @@ static inline double seconds(int64_t ms)
 static inline int64_t longest_peer_wait_ms(const struct scenario *scenario)
 {
     return (int64_t)(scenario->nodes - 1) * scenario->peer_timeout_ms;
+}
+
+/* Returns the changes of configuration that stop the sharing of alerts. */
+static inline fault_set separating_changes(const struct judge *judge)
+{
+    return judge->scenario->is_combined ? NO_FAULTS : BIT(FAULT_ROLLOUT);
 }
 
 /* Returns when a replica next exits, at or after at_ms. */
@@ -171,6 +178,10 @@ struct period model_has_silence(const struct judge *judge, const struct silence_
 /* Returns the period in which the replica must have the log entry of a message, or a later one. */
 struct period model_has_logged(const struct judge *judge, const struct message *message,
                                size_t node);
+
+/* Returns true if a replica may lose, by `to`, an alert that was resolved at `from`. A reload or a
+ * restart builds the groups from the alerts that have not been garbage-collected. */
+bool model_may_drop_resolution(const struct judge *judge, size_t node, int64_t from, int64_t to);
 
 /* Returns the longest time from a flush around at_ms until the replica must have sent. */
 int64_t model_send_delay_ms(const struct judge *judge, size_t node, int64_t at_ms);

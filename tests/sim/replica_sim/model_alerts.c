@@ -54,7 +54,7 @@ static struct period period_with_report(const struct judge *judge, const struct 
             continue;
 
         /* Replicas whose configurations differ may drop each other's reports. */
-        if (origin != node)
+        if (origin != node && !judge->scenario->is_combined)
             FOR_EACH_REPLICA (judge, other) {
                 const struct periods rollout =
                     judge->history->machines[other].faults[FAULT_ROLLOUT];
@@ -216,7 +216,7 @@ static int64_t forgotten_until_ms(const struct judge *judge, const struct report
                                   size_t node, int64_t expiry_ms)
 {
     const struct alert_history *alert = &judge->history->alerts[report->alert];
-    fault_set causes = BIT(FAULT_ROLLOUT);
+    fault_set causes = separating_changes(judge);
     if (alert->source != SOURCE_RULES)
         causes |= PROCESS_FAULTS | NETWORK_FAULTS | BIT(FAULT_CLOCK_SKEW);
     if (!model_has_fault(judge, causes, report->sent_ms - RECOVERY_MS, expiry_ms))
@@ -321,6 +321,12 @@ static void add_possible_firing(struct judge *judge, const struct report *report
                 earlier(fires_until_ms, fires_upstream_until_ms));
     periods_add(judge->arena, &model->may_be_unresolved, received.first_ms, unresolved_until_ms);
 
+    /* A copy from a lost peer is stale for one lifetime before it is forgotten. */
+    const int64_t orphan_limit_ms =
+        expiry_ms + later(scenario->lifetime_ms, scenario->resolve_timeout_ms);
+    periods_add(judge->arena, &model->may_be_stale, inhibits_until_ms,
+                earlier(unresolved_until_ms, later(limit_ms, orphan_limit_ms)));
+
     /* While this report fires, a sender may still re-send the resolution of another, earlier
      * firing. */
     FOR_EACH (end, alert->reports)
@@ -336,7 +342,8 @@ static void add_outages(struct judge *judge, size_t node, size_t alert, struct p
 {
     const struct alert_history *alert_history = &judge->history->alerts[alert];
     struct alert_model *model = &judge->replicas[node].alerts[alert];
-    const fault_set excuses = BIT(FAULT_SCRAPE_FAILURE) | BIT(FAULT_ROLLOUT) | NETWORK_FAULTS;
+    const fault_set excuses =
+        BIT(FAULT_SCRAPE_FAILURE) | separating_changes(judge) | NETWORK_FAULTS;
     FOR_EACH (outage, outages) {
         int64_t end_ms = earlier(outage->end + judge->scenario->lifetime_ms - GUARANTEE_MS,
                                  periods_next(alert_history->incidents, outage->start).end);
@@ -620,7 +627,7 @@ static void model_inhibition(struct judge *judge, size_t node, size_t inhibitor,
     FOR_EACH_REPLICA (judge, other) {
         const struct periods reported = reported_since_start(judge, other, inhibitor);
         const struct periods gaps =
-            model_faults(judge, other, PROCESS_FAULTS | NETWORK_FAULTS | BIT(FAULT_ROLLOUT));
+            model_faults(judge, other, PROCESS_FAULTS | NETWORK_FAULTS | separating_changes(judge));
         first_gap_ms = earlier(first_gap_ms, periods_next(gaps, 0).start);
         FOR_EACH (period, reported)
             FOR_EACH_REPLICA (judge, peer)
@@ -645,6 +652,11 @@ static void model_inhibition(struct judge *judge, size_t node, size_t inhibitor,
     target_model->must_suppress = periods_or(arena, target_model->must_suppress, certain);
     target_model->may_mute = periods_or(arena, target_model->may_mute,
                                         periods_and(arena, inhibitor_model->may_inhibit, possible));
+
+    /* A stale alert inhibits only copies, which an Alertmanager would not have. */
+    const struct periods as_copy = periods_without(arena, inhibitor_model->may_be_stale,
+                                                   reported_since_start(judge, node, target));
+    target_model->may_mute = periods_or(arena, target_model->may_mute, as_copy);
 }
 
 void model_alerts(struct judge *judge)

@@ -155,8 +155,11 @@ int64_t model_earliest_flush_ms(const struct judge *judge, const struct message 
 {
     const int64_t wait_ms = peer_wait_ms(judge, message->node, message->sent_ms);
     if (model_is_fault_free_except(judge, SENDER_FAULTS, message->sent_ms, message->sent_ms) &&
-        !may_retry(judge, message->group, message->sent_ms))
-        return message->sent_ms - wait_ms - PROPAGATION_MS - judge->scenario->receiver_latency_ms;
+        !may_retry(judge, message->group, message->sent_ms)) {
+        if (wait_ms > 0)
+            return message->sent_ms - wait_ms - GUARANTEE_MS;
+        return message->sent_ms - PROPAGATION_MS - judge->scenario->receiver_latency_ms;
+    }
 
     /* The timeout of a flush does not necessarily run during a pause. */
     const struct periods pauses = model_faults(judge, message->node, PAUSES);
@@ -231,6 +234,19 @@ struct period model_has_logged(const struct judge *judge, const struct message *
                        message->confirmed_ms))
         return NO_PERIOD;
     return model_has_write(judge, WRITE_LOG_ENTRY, message->node, message->confirmed_ms, node);
+}
+
+bool model_may_drop_resolution(const struct judge *judge, size_t node, int64_t from, int64_t to)
+{
+    /* In combined mode, a reload with the same delivery stands for one of Prometheus. */
+    const struct machine_history *machine = &judge->history->machines[node];
+    const bool reloads_alerting =
+        !judge->scenario->is_combined || periods_overlap(machine->faults[FAULT_ROLLOUT], 0, to);
+    const bool is_rebuilt = (reloads_alerting && periods_overlap(machine->reloads, from, to)) ||
+                            !runs_throughout(judge, node, from - 1, to);
+
+    /* Time starts at 0, so no collection runs before alerts_gc_ms. */
+    return is_rebuilt && to > judge->scenario->alerts_gc_ms;
 }
 
 /* ---- Availability ---- */
@@ -328,8 +344,8 @@ static void model_link(struct judge *judge, size_t from, size_t to)
         return;
 
     const struct periods rollout =
-        periods_or(arena, judge->history->machines[from].faults[FAULT_ROLLOUT],
-                   judge->history->machines[to].faults[FAULT_ROLLOUT]);
+        periods_or(arena, model_faults(judge, from, separating_changes(judge)),
+                   model_faults(judge, to, separating_changes(judge)));
     replica->sharing[to] =
         periods_without(arena, replica->connected[to], periods_shift(arena, rollout, 0, SETTLE_MS));
 }
