@@ -60,6 +60,10 @@ void api_call_dispatch(struct api_call *call)
     if (access_permits(&call->access, route->role)) {
         /* Only reads can be cancelled. The backend also recognizes a read by this callback. */
         call->op.read_cancelled = route->class == CLASS_READ ? op_cancelled : NULL;
+        if (call->v1)
+            call->patterns.memory = call->v1->memory;
+        if (call->api)
+            call->patterns.memory = call->api->memory;
         route->handle(call);
         return;
     }
@@ -136,7 +140,7 @@ void api_respond_string(struct api_call *call, int status, struct str text)
 
 bool api_respond_bad(struct api_call *call, struct str text)
 {
-    api_respond_string(call, 400, text);
+    api_respond_string(call, call->patterns.was_refused ? 503 : 400, text);
     return false;
 }
 
@@ -280,8 +284,8 @@ bool api_param_matchers(struct api_call *call, struct str name, struct matchers 
     *out = (struct matchers){ .v = arena_alloc_array(arena, texts.n, sizeof *out->v) };
 
     for (size_t i = 0; i < texts.n; i++) {
-        bool ok =
-            matcher_parse(arena, call->api->mode, texts.v[i], &out->v[i], /*notice=*/NULL, err);
+        bool ok = matcher_parse_budgeted(arena, call->api->mode, texts.v[i], &call->patterns,
+                                         &out->v[i], err);
         if (ok) {
             out->n++;
             ok = regex_spend(&effort, out->v[i].re, err);

@@ -21,6 +21,7 @@
 #include "io/http/message.h"
 #include "io/http/router.h"
 #include "model/matcher.h"
+#include "resource/pattern_budget.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -71,7 +72,8 @@ struct api_call {
 
     /* The configuration, retained until the call ends. It may be NULL. */
     const struct config *config;
-    struct str fetched; /* The response of the metrics process; see api.fetch. */
+    struct str fetched;             /* The response of the metrics process; see api.fetch. */
+    struct pattern_budget patterns; /* For the regular expressions in the parameters. */
     struct api_op op;
     void (*op_done)(struct api_op *op); /* The callback that was passed to api_submit(). */
     struct api_v1_job *job;             /* The query job (v1.h), or NULL if the call has none. */
@@ -229,7 +231,8 @@ void api_respond_empty(struct api_call *call, int status);
 /* Responds with a plain-text error. Always returns false. */
 bool api_respond_error(struct api_call *call, int status, struct str text);
 
-/* Responds with status 400 and text as a JSON string. Always returns false. */
+/* Responds with status 400, or 503 if call->patterns has refused a pattern, and with text as a
+ * JSON string. Always returns false. */
 bool api_respond_bad(struct api_call *call, struct str text);
 
 /* Responds with why as a JSON string and logs it under the message what. The log entry matters
@@ -273,7 +276,7 @@ bool api_param_bool(const struct api_call *call, struct str name, bool fallback)
 MUST_CHECK bool api_param_matchers(struct api_call *call, struct str name, struct matchers *out,
                                    struct err *err);
 
-/* Parses the filter parameters in the same way. On failure, responds with 400 and returns false. */
+/* Parses the filter parameters in the same way. On failure, responds and returns false. */
 MUST_CHECK bool api_param_filter(struct api_call *call, struct matchers *out);
 
 /* Handlers of Alertmanager's API v2 (alertmanager/alerts.c and alertmanager/silences.c). */

@@ -11,6 +11,7 @@
 #include "base/utf8.h"
 #include "model/matcher_effort.h"
 #include "model/matcher_int.h"
+#include "resource/pattern_budget.h"
 
 struct str match_op_text(enum match_op op)
 {
@@ -36,14 +37,20 @@ size_t match_op_parse_prefix(struct str text, enum match_op *op)
     return 0;
 }
 
-bool matcher_init(struct matcher *matcher, enum match_op op, struct str name, struct str value,
-                  struct err *err)
+static bool init_budgeted(struct matcher *matcher, enum match_op op, struct str name,
+                          struct str value, struct pattern_budget *budget, struct err *err)
 {
     *matcher = (struct matcher){ .op = op, .name = name, .value = value };
     if (op == MATCH_EQ || op == MATCH_NE)
         return true;
-    matcher->re = regex_compile(value, REGEX_ANCHORED, err);
+    matcher->re = pattern_budget_compile(budget, regex_compile, value, REGEX_ANCHORED, err);
     return matcher->re != NULL;
+}
+
+bool matcher_init(struct matcher *matcher, enum match_op op, struct str name, struct str value,
+                  struct err *err)
+{
+    return init_budgeted(matcher, op, name, value, /*budget=*/NULL, err);
 }
 
 void matcher_deinit(struct matcher *matcher)
@@ -56,7 +63,7 @@ bool matcher_list_add(struct matcher_list *list, enum match_op op, struct str na
                       struct str value, struct err *err)
 {
     struct matcher matcher;
-    if (!matcher_init(&matcher, op, name, value, err))
+    if (!init_budgeted(&matcher, op, name, value, list->budget, err))
         return false;
     ARENA_RESERVE(list->arena, list->matchers.v, list->capacity, list->matchers.n + 1);
     list->matchers.v[list->matchers.n++] = matcher;
@@ -82,9 +89,9 @@ static struct str format_suggestion(struct arena *arena, const struct matchers *
 
 /* Runs one parser. On failure, *out is empty and no regex is retained. */
 static bool parse_with(matcher_parser *parser, struct arena *arena, struct str text, bool single,
-                       struct matchers *out, struct err *err)
+                       struct pattern_budget *budget, struct matchers *out, struct err *err)
 {
-    struct matcher_list list = { .arena = arena };
+    struct matcher_list list = { .arena = arena, .budget = budget };
     bool ok = parser(&list, text, single, err);
     if (!ok)
         matchers_deinit(&list.matchers);
@@ -94,7 +101,8 @@ static bool parse_with(matcher_parser *parser, struct arena *arena, struct str t
 
 /* Parses a list, or exactly one matcher if `single` is set, according to the mode. */
 static bool parse_in_mode(struct arena *arena, enum matcher_mode mode, struct str text, bool single,
-                          struct matchers *out, struct matcher_notice *notice, struct err *err)
+                          struct pattern_budget *budget, struct matchers *out,
+                          struct matcher_notice *notice, struct err *err)
 {
     if (notice != NULL)
         *notice = (struct matcher_notice){ .suggestion = STR_EMPTY };
@@ -106,14 +114,14 @@ static bool parse_in_mode(struct arena *arena, enum matcher_mode mode, struct st
 
     if (mode != MATCHER_FALLBACK)
         return parse_with(mode == MATCHER_CLASSIC ? matchers_parse_classic : matchers_parse_utf8,
-                          arena, text, single, out, err);
+                          arena, text, single, budget, out, err);
 
     /* In fallback mode, both parsers run. One result is kept and the other is released. */
     struct matchers utf8, classic;
     struct err utf8_err = { 0 }, classic_err = { 0 };
-    bool utf8_ok = parse_with(matchers_parse_utf8, arena, text, single, &utf8, &utf8_err);
+    bool utf8_ok = parse_with(matchers_parse_utf8, arena, text, single, budget, &utf8, &utf8_err);
     bool classic_ok =
-        parse_with(matchers_parse_classic, arena, text, single, &classic, &classic_err);
+        parse_with(matchers_parse_classic, arena, text, single, budget, &classic, &classic_err);
     if (!utf8_ok && !classic_ok)
         return err_copy(err, &classic_err);
 
@@ -136,14 +144,31 @@ static bool parse_in_mode(struct arena *arena, enum matcher_mode mode, struct st
 bool matchers_parse(struct arena *arena, enum matcher_mode mode, struct str text,
                     struct matchers *out, struct matcher_notice *notice, struct err *err)
 {
-    return parse_in_mode(arena, mode, text, /*single=*/false, out, notice, err);
+    return parse_in_mode(arena, mode, text, /*single=*/false, /*budget=*/NULL, out, notice, err);
 }
 
 bool matcher_parse(struct arena *arena, enum matcher_mode mode, struct str text,
                    struct matcher *out, struct matcher_notice *notice, struct err *err)
 {
     struct matchers matchers;
-    bool ok = parse_in_mode(arena, mode, text, /*single=*/true, &matchers, notice, err);
+    bool ok =
+        parse_in_mode(arena, mode, text, /*single=*/true, /*budget=*/NULL, &matchers, notice, err);
+    *out = ok ? matchers.v[0] : (struct matcher){ 0 };
+    return ok;
+}
+
+bool matcher_parse_budgeted(struct arena *arena, enum matcher_mode mode, struct str text,
+                            struct pattern_budget *budget, struct matcher *out, struct err *err)
+{
+    struct matchers matchers;
+    bool ok =
+        parse_in_mode(arena, mode, text, /*single=*/true, budget, &matchers, /*notice=*/NULL, err);
+
+    /* In fallback mode, a lack of memory must not decide which parser's result is used. */
+    if (budget->was_refused) {
+        matchers_deinit(&matchers);
+        ok = err_set(err, ERR_UNAVAILABLE, PATTERN_REFUSED_TEXT);
+    }
     *out = ok ? matchers.v[0] : (struct matcher){ 0 };
     return ok;
 }

@@ -47,4 +47,12 @@ struct matcher_keys {
  * has none. */
 struct matcher_keys matcher_keys_of(const struct matcher *matcher);
 
+struct pattern_budget;
+
+/* Like matcher_parse(), for the text of a client. It also fails if the budget
+ * has refused a pattern (resource/pattern_budget.h). */
+MUST_CHECK bool matcher_parse_budgeted(struct arena *arena, enum matcher_mode mode, struct str text,
+                                       struct pattern_budget *budget, struct matcher *out,
+                                       struct err *err);
+
 #endif

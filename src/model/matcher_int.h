@@ -7,6 +7,7 @@
 /* A list that grows in an arena. */
 struct matcher_list {
     struct arena *arena;
+    struct pattern_budget *budget; /* May be NULL. */
     struct matchers matchers;
     size_t capacity;
     size_t effort; /* The cost of the regexes so far; see regex_spend(). */

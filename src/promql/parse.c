@@ -12,6 +12,7 @@
 #include "base/regex/effort.h"
 #include "model/duration.h"
 #include "promql/functions_int.h"
+#include "resource/pattern_budget.h"
 
 #include <math.h>
 
@@ -202,8 +203,10 @@ bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at,
     if (expr->regexes_count == FULL_CACHES_MAX)
         p->compact_regexes = true;
     flags |= REGEX_ANCHORED | REGEX_DOTALL;
-    *re = p->compact_regexes ? regex_compile_compact(text, flags, why)
-                             : regex_compile(text, flags, why);
+    pattern_compiler *compile = p->compact_regexes ? regex_compile_compact : regex_compile;
+    *re = pattern_budget_compile(p->budget, compile, text, flags, why);
+    if (!*re && why->code == ERR_UNAVAILABLE)
+        return parse_fail(p, at, "%s", why->text);
 
     MEM_RESERVE(expr->regexes, expr->regexes_capacity, expr->regexes_count + 1);
     expr->regexes[expr->regexes_count++] = *re;
@@ -859,18 +862,14 @@ static bool parse_begin(struct str text, unsigned features, struct parser *p, st
     return true;
 }
 
-struct promql_expr *promql_parse(struct str text, unsigned features, struct err *err)
-{
-    return promql_parse_within(text, features, &(size_t){ 0 }, err);
-}
-
-struct promql_expr *promql_parse_within(struct str text, unsigned features, size_t *effort,
-                                        struct err *err)
+static struct promql_expr *parse_query(struct str text, unsigned features, size_t *effort,
+                                       struct pattern_budget *budget, struct err *err)
 {
     struct parser p;
     if (!parse_begin(text, features, &p, err))
         return NULL;
     p.regex_effort = *effort;
+    p.budget = budget;
 
     if (parse_peek(&p)->kind == T_EOF)
         parse_fail(&p, 0, "no expression found in input");
@@ -888,6 +887,23 @@ struct promql_expr *promql_parse_within(struct str text, unsigned features, size
     ASSERT(p.failed);
     promql_expr_free(p.expr);
     return NULL;
+}
+
+struct promql_expr *promql_parse(struct str text, unsigned features, struct err *err)
+{
+    return parse_query(text, features, &(size_t){ 0 }, /*budget=*/NULL, err);
+}
+
+struct promql_expr *promql_parse_within(struct str text, unsigned features, size_t *effort,
+                                        struct err *err)
+{
+    return parse_query(text, features, effort, /*budget=*/NULL, err);
+}
+
+struct promql_expr *promql_parse_budgeted(struct str text, unsigned features,
+                                          struct pattern_budget *budget, struct err *err)
+{
+    return parse_query(text, features, &(size_t){ 0 }, budget, err);
 }
 
 size_t promql_expr_bytes(const struct promql_expr *expr)
@@ -927,10 +943,18 @@ enum promql_type promql_expr_type(const struct promql_expr *expr)
 bool promql_parse_selector(struct arena *arena, struct str text, struct matchers *out,
                            struct err *err)
 {
+    return promql_parse_selector_budgeted(arena, text, /*budget=*/NULL, out, err);
+}
+
+bool promql_parse_selector_budgeted(struct arena *arena, struct str text,
+                                    struct pattern_budget *budget, struct matchers *out,
+                                    struct err *err)
+{
     struct parser p;
     *out = (struct matchers){ 0 };
     if (!parse_begin(text, /*features=*/0, &p, err))
         return false;
+    p.budget = budget;
     p.compact_regexes = true; /* A request can have any number of selectors. */
 
     struct promql_node *node = NULL;

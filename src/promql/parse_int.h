@@ -25,7 +25,8 @@ struct parser {
     size_t next_token;
     int depth;
     size_t nodes, regex_effort;
-    bool compact_regexes; /* Further regular expressions get a small DFA cache. */
+    struct pattern_budget *budget; /* May be NULL. */
+    bool compact_regexes;          /* Further regular expressions get a small DFA cache. */
     bool failed;
     struct err *err;
 };
@@ -40,7 +41,7 @@ struct promql_node *parse_new_node(struct parser *p, enum promql_kind kind, enum
 
 /* Compiles an anchored regular expression that lives as long as p->expr. If the pattern is invalid,
  * sets *re to NULL and *why to the reason. Fails only if the total compilation effort exceeds its
- * limit. */
+ * limit, or if memory is short. */
 MUST_CHECK bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at,
                             struct regex **re, struct err *why);
 

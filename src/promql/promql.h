@@ -96,6 +96,17 @@ enum promql_type promql_expr_type(const struct promql_expr *expr);
 MUST_CHECK bool promql_parse_selector(struct arena *arena, struct str text, struct matchers *out,
                                       struct err *err);
 
+struct pattern_budget;
+
+/* Like promql_parse() and promql_parse_selector(), for the text of a client. They also fail if the
+ * budget, which may be NULL, refuses a pattern (resource/pattern_budget.h). */
+MUST_CHECK struct promql_expr *promql_parse_budgeted(struct str text, unsigned features,
+                                                     struct pattern_budget *budget,
+                                                     struct err *err);
+MUST_CHECK bool promql_parse_selector_budgeted(struct arena *arena, struct str text,
+                                               struct pattern_budget *budget, struct matchers *out,
+                                               struct err *err);
+
 /* Parses a series name such as name{a="b"}, which may use only the = operator. The labels are
  * allocated in the arena. */
 MUST_CHECK bool promql_parse_metric(struct arena *arena, struct str text, struct labels *out,

@@ -143,11 +143,24 @@ def test_silence_is_rejected_before_it_takes_the_memory():
     pod.check_page()
 
 
-def test_filter_is_rejected_before_it_takes_the_memory():
+@pytest.mark.parametrize(
+    "path",
+    [
+        "v2/alerts?filter=pod=~PATTERN",
+        "v2/alerts?receiver=PATTERN",
+        "v2/receivers?receiver_matchers=name=~PATTERN",
+        "v2/tocsin/incident?size=1&matcher=pod=~PATTERN",
+        "v1/query?query=up{pod=~'PATTERN'}",
+        "v1/series?match[]=up{pod=~'PATTERN'}",
+    ],
+)
+def test_pattern_is_rejected_before_it_takes_the_memory(path):
     """Under a 100 MiB limit, a 100 kB regex is rejected, but a list of 2,000 prefixes works."""
-    pod, path = Pod(), "/api/v2/alerts?filter=pod=~"
-    assert call(pod.port, "GET", path + "aa." * 34_000).status == 503
-    assert get_json(pod.port, path + "|".join(f"web-{i}-.*" for i in range(2000))) == []
+    metrics = "scrape_configs: [{job_name: j}]"
+    pod = Pod() if path.startswith("v2") else Server(metrics, extra=["--memory.limit=100MiB"])
+    prefixes = "|".join(f"web-{i}-.*" for i in range(2000))
+    for pattern, status in ("aa." * 34_000, 503), (prefixes, 200):
+        assert call(pod.port, "GET", "/api/" + path.replace("PATTERN", pattern)).status == status
 
 
 def test_alerts_under_many_equal_silences_are_listed():

@@ -465,7 +465,8 @@ static bool read_receivers(struct api_call *call, struct listing *listing, struc
 {
     struct str pattern = http_param_last(&call->params, STR("receiver"));
     if (pattern.n) {
-        listing->receiver = regex_compile(pattern, REGEX_ANCHORED, err);
+        listing->receiver =
+            pattern_budget_compile(&call->patterns, regex_compile, pattern, REGEX_ANCHORED, err);
         if (!listing->receiver)
             return err_wrap(err, "failed to parse receiver param");
     }

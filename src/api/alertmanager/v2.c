@@ -9,7 +9,6 @@
 #include "base/json/writer.h"
 #include "base/log.h"
 #include "base/minmax.h"
-#include "base/regex/effort.h"
 #include "base/utf8.h"
 #include "config/config.h"
 #include "io/http/header.h"
@@ -47,7 +46,7 @@ static void get_receivers(struct api_call *call)
     struct err err = { 0 };
     if (!api_param_matchers(call, STR("receiver_matchers"), &labels, &err)) {
         err_wrap(&err, "failed to parse receiver_matchers param");
-        api_respond_string(call, 400, err_text(&err));
+        api_respond_bad(call, err_text(&err));
         return;
     }
 
@@ -393,27 +392,6 @@ enum http_route_result api_v2_find_route(const struct http_request *req, struct 
                             req->arena, match);
 }
 
-/* Calls the handler with a reservation for compiling the patterns in its parameters. Ordinary
- * filters need none, so that they also work on a full server. */
-static void dispatch_if_filters_fit(struct api_call *call)
-{
-    enum { ORDINARY_BYTES_MAX = 512 * 1024 };
-    size_t bytes = 0;
-    for (size_t i = 0; api_call_route(call)->class == CLASS_READ && i < call->params.n; i++) {
-        const struct http_param *param = &call->params.v[i];
-        if (str_eq(param->name, STR("filter")) || str_starts(param->name, STR("receiver")))
-            bytes += regex_compile_bytes(param->value);
-    }
-
-    struct memory_reservation reservation = { .policy = call->api->memory,
-                                              .class = MEMORY_QUERIES };
-    if (bytes <= ORDINARY_BYTES_MAX || memory_reserve(&reservation, bytes))
-        api_call_dispatch(call);
-    else
-        api_respond_string(call, 503, STR("not enough memory to compile the filters"));
-    memory_release(&reservation, 0);
-}
-
 void api_v2_handle(struct api_call *call, struct str requested)
 {
     struct arena *arena = call->req->arena;
@@ -440,7 +418,7 @@ void api_v2_handle(struct api_call *call, struct str requested)
     else if (found != HTTP_ROUTE_FOUND)
         reject_method(call);
     else if (api_call_route(call)->flags & ANY_MEDIA_TYPE)
-        dispatch_if_filters_fit(call);
+        api_call_dispatch(call);
     else if (!has_body && !accepts_json(call->req))
         reject(call, 406, 406,
                STR("unsupported media type requested, only [application/json] are available"));
@@ -449,5 +427,5 @@ void api_v2_handle(struct api_call *call, struct str requested)
                            STR("this server is a shadow and only follows the silences of "
                                "production; make the change on a production server"));
     else if (!has_body || check_content_type(call))
-        dispatch_if_filters_fit(call);
+        api_call_dispatch(call);
 }

@@ -202,7 +202,7 @@ void api_v1_federate(struct api_call *call)
     job->sets = arena_alloc_array(call->req->arena, texts.n, sizeof *job->sets);
     for (size_t i = 0; i < texts.n; i++) {
         if (!v1_add_selector(call, texts.v[i], &effort, &err)) {
-            api_respond_error(call, 400, err_text(&err));
+            api_respond_error(call, call->patterns.was_refused ? 503 : 400, err_text(&err));
             return;
         }
         if (job->sets[job->sets_count - 1].n == 0) /* An empty selector matches nothing here. */

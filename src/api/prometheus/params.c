@@ -75,7 +75,7 @@ bool v1_add_selector(struct api_call *call, struct str text, size_t *effort, str
 {
     struct api_v1_job *job = v1_job(call);
     struct matchers *set = &job->sets[job->sets_count];
-    if (!promql_parse_selector(call->req->arena, text, set, err))
+    if (!promql_parse_selector_budgeted(call->req->arena, text, &call->patterns, set, err))
         return false;
     job->sets_count++;
     api_hold(call, matchers_regex_bytes(set, 1));

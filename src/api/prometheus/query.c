@@ -72,7 +72,8 @@ bool v1_query_param(struct api_call *call, const char *error_prefix)
 {
     struct err err = { 0 };
     struct api_v1_job *job = v1_job(call);
-    job->expr = promql_parse(v1_param(call, "query"), call->v1->query.features, &err);
+    job->expr = promql_parse_budgeted(v1_param(call, "query"), call->v1->query.features,
+                                      &call->patterns, &err);
     return job->expr || v1_bad_request(call, "%s%s", error_prefix, err.text);
 }
 

@@ -43,6 +43,8 @@ bool v1_bad_request(struct api_call *call, const char *fmt, ...)
     va_start(ap, fmt);
     struct str text = arena_vprintf(call->req->arena, fmt, ap);
     va_end(ap);
+    if (call->patterns.was_refused)
+        return respond_error(call, 503, "unavailable", text);
     return respond_error(call, 400, "bad_data", text);
 }
 

@@ -144,7 +144,8 @@ void v1_self_metrics(struct api_call *call)
     const struct matchers filter = { &(struct matcher){ .op = MATCH_RE, .value = pattern }, 1 };
     bool ok = api_check_cheap_matchers(&filter, 1, &err);
     if (ok && pattern.n) {
-        response.name_filter = regex_compile(pattern, REGEX_ANCHORED, &err);
+        response.name_filter =
+            pattern_budget_compile(&call->patterns, regex_compile, pattern, REGEX_ANCHORED, &err);
         ok = response.name_filter != NULL;
     }
     if (!ok) {

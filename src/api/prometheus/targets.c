@@ -255,8 +255,8 @@ void v1_target_metadata(struct api_call *call)
         v1_bad_request(call, "limit must be a number");
         return;
     }
-    if (selector.n &&
-        !promql_parse_selector(call->req->arena, selector, &response.matchers, &err)) {
+    if (selector.n && !promql_parse_selector_budgeted(call->req->arena, selector, &call->patterns,
+                                                      &response.matchers, &err)) {
         v1_bad_request(call, "invalid parameter \"match_target\": %s", err.text);
         return;
     }

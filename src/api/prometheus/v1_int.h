@@ -33,7 +33,8 @@ bool v1_retain_config(struct api_call *call);
 bool v1_error(struct api_call *call, int status, const char *type, const char *fmt, ...)
     PRINTF_LIKE(4, 5);
 
-/* Responds with status 400 and the error type bad_data. */
+/* Responds with status 400 and the error type bad_data, or with 503 if call->patterns has refused a
+ * pattern. */
 bool v1_bad_request(struct api_call *call, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
 /* Responds with the status and error type that Prometheus uses for this storage error. */
