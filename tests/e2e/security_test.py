@@ -269,7 +269,7 @@ def test_passwords_in_urls_are_not_shown():
     assert "hidden" not in server.output()
 
 
-def test_errors_show_no_short_password_or_secret_subdomain():
+def test_errors_show_the_host_but_no_password_or_secret_path():
     class Quoting(HttpHandler):
         def do_POST(self):
             self.read_body()
@@ -278,8 +278,8 @@ def test_errors_show_no_short_password_or_secret_subdomain():
     auth = {"username": "u", "password": "pass"}
     client = {"proxy_url": HttpServer(Quoting).url, "basic_auth": auth}
     webhooks = [
-        {"url": "http://hidden.pager.example/", "http_config": client},
-        {"url": "http://hidden.pager.invalid/"},
+        {"url": "http://bridge.pager.example/hidden", "http_config": client},
+        {"url": "http://bridge.pager.invalid/hidden"},
     ]
     receivers = [{"name": "r", "webhook_configs": webhooks}]
     server = Server(
@@ -290,7 +290,7 @@ def test_errors_show_no_short_password_or_secret_subdomain():
     def history():
         return json.dumps(get_json(server.port, "/api/v2/tocsin/events"))
 
-    for error in "u:xxxx is no password of xxxxxx.pager.example", "lookup xxxxxx.pager.invalid":
+    for error in "u:xxxx is no password of bridge.pager.example", "lookup bridge.pager.invalid":
         wait_for(error, lambda error=error: error in history(), deadline=60, every=0.2)
     assert "hidden" not in history() + server.output()
 

@@ -610,22 +610,6 @@ static void mask_credential(struct buf *body, struct str secret, struct map64 *f
     secret_fragments_add(fragments, secret);
 }
 
-/* Overwrites the subdomain of a secret URL in a text of n bytes, because some services use it as
- * the credential. The last two labels and IP addresses stay readable for diagnosis. */
-static void mask_subdomain(const struct http_call_state *state, char *text, size_t n)
-{
-    if (!state->call->secret_url || !state->request.has_url)
-        return;
-    const struct str host = str_trim_set(http_url_hostname(&state->request.url), STR("."));
-    const size_t length = str_rfind_byte(str_sub(host, 0, str_rfind_byte(host, '.')), '.');
-    if (length == STR_NPOS || ascii_is_digit(host.p[host.n - 1]))
-        return;
-
-    for (size_t at = 0; at + host.n <= n; at++)
-        if (memcmp(text + at, host.p, host.n) == 0)
-            memset(text + at, 'x', length);
-}
-
 /* Overwrites the secrets of the request in the response body. */
 static void mask_response(struct http_call_state *state, long status)
 {
@@ -643,7 +627,6 @@ static void mask_response(struct http_call_state *state, long status)
         mask_secret(body, arena_str_take(&state->arena, &sent));
         mask_secret(body, state->request.url.path);
         mask_secret(body, state->request.url.raw_query);
-        mask_subdomain(state, body->p, body->n);
     }
 
     /* Other responses are data, which may contain the password by coincidence. */
@@ -672,7 +655,6 @@ static void deliver_result(struct http_call_state *state)
         curl_easy_getinfo(state->transfer.easy, CURLINFO_RESPONSE_CODE, &status);
 
     mask_response(state, status);
-    mask_subdomain(state, state->err.text, err_text(&state->err).n);
 
     bool failed = state->err.code != ERR_NONE;
     struct str cause =
