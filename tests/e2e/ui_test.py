@@ -696,6 +696,26 @@ def test_ui_silences_show_muted_alerts_and_expire_in_bulk(fixture, browser):
 
 
 @in_browser
+def test_ui_copied_command_keeps_any_comment(fixture, browser):
+    comment = "@ann's $(true) --help"
+    query = urllib.parse.urlencode(
+        {"filter": "alertname=Copied", "comment": comment}, quote_via=urllib.parse.quote
+    )
+    browser.load(fixture.port, "#/silences/new?" + query)
+    browser.see("Mutes nothing now")
+    browser.driver.execute_script(
+        "navigator.clipboard.writeText = (text) => (window.copied = text)"
+    )
+    browser.press("button", "Copy as a command")
+
+    command = browser.driver.execute_script("return window.copied")
+    env = {"PATH": os.path.dirname(TOCSIN), "TOCSIN_URL": f"http://127.0.0.1:{fixture.port}"}
+    code, _, errors = run(["/bin/sh", "-c", command], env=env)
+    assert code == 0, errors
+    assert [s["comment"] for s in silences_of(fixture, "Copied")] == [comment]
+
+
+@in_browser
 def test_ui_silence_is_created_once_using_the_server_clock(fixture, browser):
     """The browser's clock is five hours behind. The first submission gets a login page, and the
     second is a double click. The result must be exactly one silence that is active now."""

@@ -127,7 +127,8 @@ function Recurrence({ silence, intervals }: { silence: Silence; intervals?: Inte
   );
 }
 
-/* Returns the tocsinctl command that creates the silence. */
+/* Returns the tocsinctl command that creates the silence. Each value is joined to its flag, because
+ * tocsinctl reads an argument that starts with @ as the name of a file. */
 function commandOf(
   allMatchers: Matcher[],
   duration: string,
@@ -135,7 +136,7 @@ function commandOf(
   startTime: number,
 ): string {
   const { matchers, during } = splitInterval(allMatchers);
-  let flags = `-d ${shellQuote(duration)} -c ${shellQuote(comment || NO_COMMENT)}`;
+  let flags = `--duration=${shellQuote(duration)} --comment=${shellQuote(comment || NO_COMMENT)}`;
   if (during) flags += ` --during=${shellQuote(during)}`;
   if (startTime > now()) flags += ` --start=${formatIso(startTime)}`;
   return `tocsinctl silence add ${flags} ${matchers.map((matcher) => shellQuote(formatMatcher(matcher))).join(" ")}`;
