@@ -25,6 +25,16 @@ def test_invalid_value_names_its_variable():
     assert code == 1 and "error: TOCSIN_HISTORY_MAX_SIZE: " in errors
 
 
+def test_unknown_variable_is_reported_without_its_value():
+    misspelled = ["TOCSIN_WEB_ACCESSFILE", "TOCSIN_ACCESS_FILE"]
+    known = ["TOCSIN_URL", "TOCSIN_CORE_DUMPS", "TOCSIN_STORAGE_PATH"]  # A flag overrides the last.
+    env = dict.fromkeys([*misspelled, *known, "TOCSIN_NOTHING_SIMILAR"], "hidden")
+    log = Server(CONFIG, env=env).output()
+    for name in misspelled:
+        assert f"name={name} did_you_mean=TOCSIN_WEB_ACCESS_FILE" in log
+    assert log.count("unknown environment variable") == 3 and "hidden" not in log
+
+
 def test_variables_of_kubernetes_services_are_never_flags():
     """Kubernetes sets variables such as TOCSIN_PORT for a service named tocsin. The server must
     ignore them silently, and no role may have a flag whose variable could collide with them."""

@@ -9,6 +9,7 @@
 #include "server/app.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 static const struct role *const roles[] = {
     &compact_role, &sidecar_role, &store_role, &query_role, &rule_role,
@@ -80,6 +81,32 @@ int roles_usage_error(const char *program, const struct command_line *line, cons
     return 1;
 }
 
+/* Returns whether a variable has a purpose other than setting a flag. Kubernetes defines variables
+ * for the address and the ports of each service, whose name may start with "tocsin". */
+static bool has_other_purpose(struct str name)
+{
+    return str_eq(name, STR("TOCSIN_CORE_DUMPS")) || str_eq(name, STR("TOCSIN_URL")) ||
+           str_ends(name, STR("_SERVICE_HOST")) || str_ends(name, STR("_PORT")) ||
+           str_contains(name, STR("_PORT_"));
+}
+
+/* A misspelled variable can leave access control off. Its value may be secret and is not logged. */
+static void warn_of_unknown_variables(const struct command_line *line)
+{
+    for (char **entry = environ; *entry; entry++) {
+        const struct str name = str_of(*entry, strcspn(*entry, "="));
+        if (!str_starts(name, STR(FLAG_VARIABLE_PREFIX)) || has_other_purpose(name))
+            continue;
+
+        const struct str similar = command_line_similar_variable(line, name);
+        if (similar.n == 0)
+            log_warn("Ignoring unknown environment variable", LOG_STR("name", name));
+        else if (!str_eq(similar, name))
+            log_warn("Ignoring unknown environment variable", LOG_STR("name", name),
+                     LOG_STR("did_you_mean", similar));
+    }
+}
+
 void roles_setup_logging(const struct command_line *line, struct str level_name,
                          struct str format_name)
 {
@@ -99,6 +126,7 @@ void roles_setup_logging(const struct command_line *line, struct str level_name,
     if (variables.n)
         log_info("Using flags from the environment", LOG_STR("variables", buf_view(&variables)));
     buf_deinit(&variables);
+    warn_of_unknown_variables(line);
 
     for (const struct flag *flag = line->path[0]->flags;
          flag < line->path[0]->flags + line->path[0]->flags_count; flag++)

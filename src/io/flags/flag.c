@@ -523,19 +523,23 @@ bool command_line_expand(struct arena *arena, int *argc, char ***argv, struct er
     return true;
 }
 
+struct str command_line_variable_name(const struct command_line *line, const struct flag *flag)
+{
+    struct buf name = { 0 };
+    buf_c(&name, line->variable_prefix);
+    for (const char *c = flag->name; *c; c++)
+        buf_byte(&name, *c == '.' || *c == '-' ? '_' : ascii_upper(*c));
+    return arena_str_take(line->arena, &name);
+}
+
 /* Returns the name of the flag's environment variable if that is set, and otherwise NULL. */
 static const char *find_variable(const struct command_line *line, const struct flag *flag)
 {
     if (!line->variable_prefix)
         return NULL;
 
-    struct buf name = { 0 };
-    buf_c(&name, line->variable_prefix);
-    for (const char *c = flag->name; *c; c++)
-        buf_byte(&name, *c == '.' || *c == '-' ? '_' : ascii_upper(*c));
-    const char *found = getenv(name.p) ? arena_cstr(line->arena, buf_view(&name)) : NULL;
-    buf_deinit(&name);
-    return found;
+    const char *name = command_line_variable_name(line, flag).p;
+    return getenv(name) ? name : NULL;
 }
 
 static bool set_from_variable(struct command_line *line, const struct flag *flag,

@@ -151,6 +151,10 @@ MUST_CHECK bool command_line_parse(struct command_line *line, const struct comma
                                    int argc, char **argv, struct err *err);
 bool command_line_given(const struct command_line *line, struct str name);
 
+/* Returns the NUL-terminated name of a flag's environment variable, allocated in line->arena.
+ * line->variable_prefix must be set. */
+struct str command_line_variable_name(const struct command_line *line, const struct flag *flag);
+
 /* Sets the error for a required argument that is missing, and returns false. */
 bool command_line_missing_argument(const struct command_line *line, const char *name,
                                    struct err *err);
@@ -179,6 +183,10 @@ struct str command_line_command_hint(const struct command_line *line, struct str
 /* Returns a hint for an unknown flag, or an empty string. The flag is given by letter if that is
  * not 0, and otherwise by its name without dashes. */
 struct str command_line_flag_hint(const struct command_line *line, struct str name, char letter);
+
+/* Returns `name` if it is the environment variable of one of the program's flags, and otherwise the
+ * most similar such variable, or an empty string. */
+struct str command_line_similar_variable(const struct command_line *line, struct str name);
 
 /* Returns a hint for a value that the flag has rejected. */
 struct str command_line_value_hint(const struct command_line *line, const struct flag *flag);

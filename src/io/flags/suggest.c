@@ -169,6 +169,22 @@ struct str command_line_flag_hint(const struct command_line *line, struct str na
     return suggestions_finish(&suggestions, line->arena);
 }
 
+struct str command_line_similar_variable(const struct command_line *line, struct str name)
+{
+    /* Four edits cover a short word that was left out, such as "WEB_". */
+    struct spelling spelling = { .word = name, .edits_max = 4 };
+    const struct command *program = line->path[0];
+    for (size_t i = 0; i < program->flags_count; i++) {
+        if (program->flags[i].kind == FLAG_HEADING)
+            continue;
+        const struct str variable = command_line_variable_name(line, &program->flags[i]);
+        if (str_eq(variable, name))
+            return name;
+        spelling_consider(&spelling, variable);
+    }
+    return spelling.best;
+}
+
 struct str command_line_value_hint(const struct command_line *line, const struct flag *flag)
 {
     static const char *const expected[] = {
