@@ -29,7 +29,7 @@ static const size_t GUARANTEED_DIVISOR = 64;
 
 struct alert_budget {
     struct memory_policy *memory;
-    size_t limit_bytes;
+    size_t bytes_max; /* The limit if there is no policy. */
     alert_rank_fn *rank;
     void *rank_arg;
 
@@ -43,7 +43,7 @@ struct alert_budget *alert_budget_new(struct memory_policy *memory, size_t bytes
 {
     struct alert_budget *budget = MEM_NEW(struct alert_budget);
     budget->memory = memory;
-    budget->limit_bytes = memory ? memory_limit_bytes(memory) : bytes_max;
+    budget->bytes_max = bytes_max;
     return budget;
 }
 
@@ -94,11 +94,16 @@ size_t alert_budget_used_bytes(const struct alert_budget *budget)
     return budget->charged_bytes + budget->reserve_bytes;
 }
 
+static size_t limit_bytes_of(const struct alert_budget *budget)
+{
+    return budget->memory ? memory_limit_bytes(budget->memory) : budget->bytes_max;
+}
+
 static struct memory_usage usage_of(const struct alert_budget *budget)
 {
     if (budget->memory)
         return memory_get_usage(budget->memory);
-    return (struct memory_usage){ .limit_bytes = budget->limit_bytes,
+    return (struct memory_usage){ .limit_bytes = limit_bytes_of(budget),
                                   .used_bytes = alert_budget_used_bytes(budget) };
 }
 
@@ -142,7 +147,8 @@ bool alert_budget_is_tight(const struct alert_budget *budget)
     /* The alerts matter from a quarter of the limit on, and during a shortage from half of their
      * guaranteed share on. */
     const size_t divisor = budget->was_short ? 2 * GUARANTEED_DIVISOR : 4;
-    return budget->limit_bytes && alert_budget_used_bytes(budget) > budget->limit_bytes / divisor;
+    return limit_bytes_of(budget) &&
+           alert_budget_used_bytes(budget) > limit_bytes_of(budget) / divisor;
 }
 
 /* ---- Admission ---- */
@@ -155,7 +161,7 @@ static enum memory_class class_of(const struct alert_budget *budget, struct aler
         return MEMORY_ALERTS;
 
     const size_t peak_bytes = (1 + RENDERING_COPIES) * alert_budget_average_bytes(budget);
-    const bool is_large = rank.group_alerts * peak_bytes > budget->limit_bytes / 100;
+    const bool is_large = rank.group_alerts * peak_bytes > limit_bytes_of(budget) / 100;
     return is_large ? MEMORY_LARGE_GROUP_ALERTS : MEMORY_SMALL;
 }
 
@@ -208,7 +214,7 @@ static bool fits(struct alert_budget *budget, const struct alert_spec *spec,
     /* Within the guaranteed share, the memory of other components does not count. The 1 keeps the
      * limit from being 0, which would mean no limit. */
     const struct memory_usage guaranteed = { .limit_bytes =
-                                                 budget->limit_bytes / GUARANTEED_DIVISOR + 1,
+                                                 limit_bytes_of(budget) / GUARANTEED_DIVISOR + 1,
                                              .used_bytes = budget->charged_bytes };
     if (memory_decide(class, (uint64_t)(factor * (double)budget->charged_bytes), more_bytes,
                       guaranteed) == MEMORY_GRANT)

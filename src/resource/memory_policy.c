@@ -36,7 +36,7 @@ static const unsigned threshold_percent[MEMORY_CLASSES] = {
 
 struct memory_policy {
     struct memory_probe probe;
-    uint64_t limit_bytes;
+    _Atomic uint64_t limit_bytes; /* It changes only under the lock. */
 
     struct mutex lock; /* Protects the remaining fields. Only the lock of a cache ranks below it. */
     uint64_t measured_bytes, base_bytes, reserved_bytes, peak_bytes, other_process_bytes;
@@ -309,9 +309,8 @@ struct memory_policy *memory_policy_new(uint64_t limit_bytes, const struct memor
 {
     struct memory_policy *policy = MEM_NEW(struct memory_policy);
     policy->probe = *probe;
-    policy->limit_bytes = limit_bytes;
-    policy->clients.limit_bytes = limit_bytes;
     mutex_init(&policy->lock);
+    memory_set_limit(policy, limit_bytes);
     return policy;
 }
 
@@ -327,6 +326,14 @@ void memory_policy_free(struct memory_policy *policy)
 uint64_t memory_limit_bytes(const struct memory_policy *policy)
 {
     return policy->limit_bytes;
+}
+
+void memory_set_limit(struct memory_policy *policy, uint64_t limit_bytes)
+{
+    mutex_lock(&policy->lock);
+    policy->limit_bytes = limit_bytes;
+    policy->clients.limit_bytes = limit_bytes;
+    mutex_unlock(&policy->lock);
 }
 
 void memory_set_cache(struct memory_policy *policy, void (*clear)(void *arg), void *arg)

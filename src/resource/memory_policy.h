@@ -88,6 +88,9 @@ void memory_policy_free(struct memory_policy *policy);
 
 uint64_t memory_limit_bytes(const struct memory_policy *policy);
 
+/* Changes the limit for all later decisions. limit_bytes must be positive. */
+void memory_set_limit(struct memory_policy *policy, uint64_t limit_bytes);
+
 /* Sets the function that empties the caches, or NULL. It runs under the policy's lock. */
 void memory_set_cache(struct memory_policy *policy, void (*clear)(void *arg), void *arg);
 

@@ -178,9 +178,7 @@ static bool start_supervisor(void *arg, struct err *err)
                                                 .process = &app->process,
                                                 .alerts = app->alerts,
                                                 .gossip_keys = prometheus_gossip_keys,
-                                                .memory_stop_bytes =
-                                                    memory_threshold_bytes(MEMORY_METRICS_PROCESS,
-                                                                           app->memory_limit_bytes),
+                                                .memory_limit_bytes = &app->memory_limit_bytes,
                                                 .started = report_ready,
                                                 .arg = app };
     if (!supervisor_start(&options, &app->supervisor, err))
@@ -640,6 +638,20 @@ static uint64_t usable_limit_bytes(const struct app *app)
     return max_u64(app->memory_limit_bytes, MEMORY_LIMIT_BYTES_MIN);
 }
 
+void app_update_memory_limit(struct app *app)
+{
+    const struct memory_limit limit = memory_limit_find(
+        app->process.fs, app->options.memory_limit_bytes, memory_physical_bytes());
+    if (limit.bytes == app->memory_limit_bytes)
+        return;
+
+    app->memory_limit_bytes = limit.bytes;
+    log_info("Using memory limit", LOG_INT("limit_bytes", limit.bytes),
+             LOG_CSTR("source", limit.source));
+    if (app->process.memory)
+        memory_set_limit(app->process.memory, usable_limit_bytes(app));
+}
+
 void app_create_runtime(struct app *app, const struct runtime_options *options)
 {
     app->runtime = runtime_new(options);
@@ -818,11 +830,7 @@ static bool prepare(struct app *app, const struct config *config, struct err *er
     if (zone.n > 0 && !str_eq(zone, STR("UTC")) && zones_get(STR("Local")) == zone_utc())
         log_warn("Failed to load the time zone in TZ, using UTC", LOG_STR("zone", zone));
 
-    const struct memory_limit limit = memory_limit_find(
-        app->process.fs, app->options.memory_limit_bytes, memory_physical_bytes());
-    app->memory_limit_bytes = limit.bytes;
-    log_info("Using memory limit", LOG_INT("limit_bytes", limit.bytes),
-             LOG_CSTR("source", limit.source));
+    app_update_memory_limit(app);
     if (app->has_alerts)
         set_alerts_budget(app);
 

@@ -272,6 +272,8 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
         load_status_set(app->process.load_status, load_part_of(app_main_component(app)),
                         clock_wall_ms(), ok ? NULL : reload_error(app->process.reload));
 
+    if (ok)
+        app_update_memory_limit(app);
     if (app->supervisor && (ok || is_refresh))
         supervisor_set_alerting_files(app->supervisor, app->files);
     if (app->supervisor && !is_refresh)

@@ -27,7 +27,7 @@ struct app {
     struct arena arena; /* Holds strings that live as long as the process. */
     struct app_stats stats;
     struct metric_desc build_info;
-    uint64_t memory_limit_bytes;
+    _Atomic uint64_t memory_limit_bytes; /* The supervisor's thread also reads it. */
     struct memory_budget memory;
 
     const struct config
@@ -117,6 +117,10 @@ void app_free_reloads(void *arg);
 
 /* Creates the runtime and enters its loop, registry and reloads in app->process. */
 void app_create_runtime(struct app *app, const struct runtime_options *options);
+
+/* Reads the memory limit, and logs and applies it if it has changed. Queues and caches keep the
+ * sizes that they got at startup. Must be called on the main thread of the main process. */
+void app_update_memory_limit(struct app *app);
 
 /* Runs the components and frees the runtime. `config` is the runtime_mode's first configuration. */
 int app_run_components(struct app *app, const struct component *components, size_t count,

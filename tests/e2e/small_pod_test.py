@@ -7,6 +7,7 @@ import contextlib
 from pathlib import Path
 
 from harness import *
+from never_worse_test import mounting
 
 # The sanitizer's memory would count against the limit.
 pytestmark = [pytest.mark.extended, pytest.mark.release]
@@ -171,3 +172,25 @@ def test_alerts_under_many_equal_silences_are_listed():
     (listed,) = get_json(pod.port, "/api/v2/alerts?filter=pod=5999")
     assert set(listed["status"]["silencedBy"]) == ids
     pod.check_page()
+
+
+def test_reload_applies_a_changed_container_limit(tmp_path):
+    """Both processes of a combined server follow the limit, upwards and downwards."""
+    limit = tmp_path / "memory.max"
+    limit.write_text(str(64 << 20))
+    server = Server(
+        "{route: {receiver: a}, receivers: [{name: a}], scrape_configs: [{job_name: j}]}",
+        preexec=mounting(tmp_path, "/sys/fs/cgroup"),
+    )
+    query = "/api/v1/query?query=up{a=~'(?i)" + "k" * 100_000 + "'}"
+
+    for mib, fits in (64, False), (1024, True), (64, False):
+        limit.write_text(str(mib << 20))
+        assert call(server.port, "POST", "/-/reload").status == 200
+        large = alert("A", {"id": os.urandom(4).hex()}, {"text": "x" * 10_000_000})
+        assert (call(server.port, "POST", "/api/v2/alerts", [large]).status == 200) == fits
+        wait_for(
+            "the metrics process",
+            lambda fits=fits: call(server.port, "GET", query).status == (200 if fits else 503),
+            deadline=PATIENCE,
+        )

@@ -25,6 +25,15 @@ def test_invalid_value_names_its_variable():
     assert code == 1 and "error: TOCSIN_HISTORY_MAX_SIZE: " in errors
 
 
+def test_size_may_be_plain_bytes_unless_it_is_small():
+    server = Server(CONFIG, env={"TOCSIN_MEMORY_LIMIT": "2000000000"})
+    assert samples(server.port)["tocsin_memory_limit_bytes"] == 2e9
+
+    # Prometheus rejects this too. As a number of bytes, it would delete every block.
+    code, _, errors = run([TOCSIN, "--config.check", "--storage.tsdb.retention.size=500"])
+    assert code == 1 and "unknown unit" in errors
+
+
 def test_unknown_variable_is_reported_without_its_value():
     misspelled = ["TOCSIN_WEB_ACCESSFILE", "TOCSIN_ACCESS_FILE"]
     known = ["TOCSIN_URL", "TOCSIN_CORE_DUMPS", "TOCSIN_STORAGE_PATH"]  # A flag overrides the last.

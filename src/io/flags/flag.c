@@ -124,6 +124,17 @@ static int64_t saturate_to_i64(double value)
 }
 
 /* Parses the value by the flag's kind, and stores it in the flag's field. */
+/* Parses a size, which may also be a plain number of bytes, as Kubernetes's downward API writes it.
+ * A small number probably lacks its unit, and would delete all blocks if it were a retention
+ * size. */
+static bool parse_bytes(struct str text, int64_t *bytes, struct err *err)
+{
+    enum { PLAIN_BYTES_MIN = 1 << 20 };
+    if (num_parse_i64(text, 10, bytes) && *bytes >= PLAIN_BYTES_MIN)
+        return true;
+    return size_parse(text, bytes, err);
+}
+
 static bool parse_value(struct command_line *line, const struct flag *flag, struct str value,
                         struct err *err)
 {
@@ -154,7 +165,7 @@ static bool parse_value(struct command_line *line, const struct flag *flag, stru
     case FLAG_PROM_DURATION:
         return duration_parse(value, field, err);
     case FLAG_BYTES:
-        return size_parse(value, field, err);
+        return parse_bytes(value, field, err);
     case FLAG_HEADING:
         break;
     }

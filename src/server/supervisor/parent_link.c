@@ -405,6 +405,7 @@ static void receive(void *arg, uint8_t type, struct str payload)
         struct pb_field fields[MEMORY_FIELDS];
         (void)pb_last_fields(payload, fields, ARRAY_LEN(fields));
         link->parent_bytes = pb_u64(&fields[MEMORY_FIELD_BYTES]);
+        memory_set_limit(link->memory, pb_u64(&fields[MEMORY_FIELD_LIMIT]));
         memory_set_other_process(link->memory, link->parent_bytes);
     } else if (type == MESSAGE_DEMAND) {
         memory_set_other_demand(link->memory, protocol_demand_read(payload));

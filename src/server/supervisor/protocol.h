@@ -25,7 +25,7 @@ enum message_type {
     MESSAGE_RELOAD_FAILED,  /* empty: the last load failed, for a new child's metrics and status */
     MESSAGE_ALERTING_FILES, /* files: the configuration that the parent runs, for backtests */
     MESSAGE_REPLICAS,       /* repeated 1 host of another replica */
-    MESSAGE_MEMORY,         /* 1 the bytes that the parent uses */
+    MESSAGE_MEMORY,         /* 1 the bytes that the parent uses, 2 the limit */
     MESSAGE_STOP,           /* empty */
 
     /* From the child. */
@@ -46,7 +46,7 @@ enum message_type {
 
 /* The field numbers of the small messages. Each *_FIELDS is one more than the last number. */
 enum { REPLICAS_FIELD_HOST = 1 };
-enum { MEMORY_FIELD_BYTES = 1, MEMORY_FIELDS };
+enum { MEMORY_FIELD_BYTES = 1, MEMORY_FIELD_LIMIT, MEMORY_FIELDS };
 enum { READY_FIELD_FILES = 1, READY_FIELD_SETTLE_MS, READY_FIELDS };
 enum { LOADED_FIELD_ERROR = 1, LOADED_FIELD_FILES, LOADED_FIELDS };
 enum { RULES_FIELD_HASH = 1, RULES_FIELD_COUNT, RULES_FIELD_LABELS_HASH, RULES_FIELDS };

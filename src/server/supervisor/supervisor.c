@@ -339,15 +339,20 @@ static void report_memory_use(struct supervisor *supervisor, uint64_t child_byte
 
     const uint64_t used_bytes = memory_get_usage(memory).used_bytes;
     const uint64_t own_bytes = used_bytes - min_u64(child_bytes, used_bytes);
+    const uint64_t limit_bytes = memory_limit_bytes(memory);
 
-    /* The child gets a message only when the use crosses a multiple of STEP_BYTES. */
-    if (own_bytes / STEP_BYTES == supervisor->child.reported_bytes / STEP_BYTES)
+    /* The child gets a message only when the use crosses a multiple of STEP_BYTES, or the limit
+     * changes. */
+    if (own_bytes / STEP_BYTES == supervisor->child.reported_bytes / STEP_BYTES &&
+        limit_bytes == supervisor->child.reported_limit_bytes)
         return;
 
     struct buf message = { 0 };
     pb_write_u64(&message, MEMORY_FIELD_BYTES, own_bytes);
+    pb_write_u64(&message, MEMORY_FIELD_LIMIT, limit_bytes);
     supervisor_send(supervisor, MESSAGE_MEMORY, buf_view(&message));
     supervisor->child.reported_bytes = own_bytes;
+    supervisor->child.reported_limit_bytes = limit_bytes;
     buf_deinit(&message);
 }
 
@@ -355,7 +360,8 @@ static void report_memory_use(struct supervisor *supervisor, uint64_t child_byte
 static void check_memory(void *arg)
 {
     struct supervisor *supervisor = arg;
-    const uint64_t stop_bytes = supervisor->options.memory_stop_bytes;
+    const uint64_t limit_bytes = atomic_load(supervisor->options.memory_limit_bytes);
+    const uint64_t stop_bytes = memory_threshold_bytes(MEMORY_METRICS_PROCESS, limit_bytes);
     struct child_process *process = supervisor->child.process;
     const uint64_t child_bytes = process ? child_measure_memory(process) : 0;
     uint64_t used_bytes = children_memory_bytes() + process_meter_read(&supervisor->own_meter);

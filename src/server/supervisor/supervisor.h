@@ -28,8 +28,9 @@ struct supervisor_options {
     /* The gossip keys that belong to the metrics process. */
     struct str_list gossip_keys;
 
-    /* The metrics process is killed when both processes together use this much anonymous memory. */
-    uint64_t memory_stop_bytes;
+    /* The metrics process is killed when the anonymous memory of all processes nears this limit.
+     * Unlike the limit of the memory policy, it has no minimum. */
+    const _Atomic uint64_t *memory_limit_bytes;
 
     /* Called once, on the main thread, when startup no longer waits for the metrics process. */
     void (*started)(void *arg);

@@ -26,7 +26,7 @@ struct child {
     struct child_process *process; /* NULL in CHILD_NONE. */
     struct channel *channel;
     struct liveness liveness;
-    uint64_t reported_bytes; /* The value of the last MESSAGE_MEMORY. */
+    uint64_t reported_bytes, reported_limit_bytes; /* The values of the last MESSAGE_MEMORY. */
     struct memory_demand reported_demand;
     bool stop_requested;
     bool has_groups;   /* It has reported its rule groups, which are in supervisor.groups. */
