@@ -194,7 +194,7 @@ class Process:
             if preexec:
                 preexec()
 
-        environment = {**os.environ, **(env or {})}
+        environment = child_environment(argv, env)
         self._options = dict(env=environment, cwd=cwd, pass_fds=pass_fds, preexec_fn=before)
         self._spawn()
 
@@ -463,10 +463,17 @@ class CommandResult(typing.NamedTuple):
     stderr: str
 
 
+def child_environment(argv, extra):
+    """Hides the settings of the tests from the server, which would report them as unknown."""
+    inherited = dict(os.environ)
+    if TOCSIN in argv:
+        inherited = {k: v for k, v in inherited.items() if not k.startswith("TOCSIN_")}
+    return inherited | (extra or {})
+
+
 def run(argv, stdin=None, timeout=60, env=None, cwd=None):
     """Runs a program to its end and returns a CommandResult. `env` extends the environment."""
-    full = dict(os.environ)
-    full.update(env or {})
+    full = child_environment(argv, env)
     done = subprocess.run(
         command_line(argv),
         input=stdin.encode() if isinstance(stdin, str) else stdin,
@@ -491,7 +498,7 @@ def run_on_terminal(argv, columns, env=None, cwd=None):
     master, slave = os.openpty()
     fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
     streams = {"stdin": subprocess.DEVNULL, "stdout": slave, "stderr": slave}
-    with subprocess.Popen(argv, env={**os.environ, **(env or {})}, cwd=cwd, **streams) as program:
+    with subprocess.Popen(argv, env=child_environment(argv, env), cwd=cwd, **streams) as program:
         os.close(slave)
         text = b""
         with contextlib.suppress(OSError):  # A terminal reports a closed peer with OSError.
