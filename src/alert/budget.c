@@ -17,9 +17,6 @@ enum { COUNTERS = 512 };
 /* The slot, reports, caches and group membership of an alert, and the entries of a label. */
 static const size_t ALERT_FIXED_BYTES = 512, PAIR_FIXED_BYTES = 16;
 
-/* A sender holds a copy of the alerts that it renders, and the body of the notification. */
-static const size_t RENDERING_COPIES = 2;
-
 /* The policy leaves a quarter of a consumer's size free. An alert adds this multiple of its own
  * size, so that a huge one leaves room for five copies on their way to the disk and the peers. */
 static const size_t OWN_SIZE_FACTOR = 4 * 5;
@@ -34,8 +31,9 @@ struct alert_budget {
     void *rank_arg;
 
     size_t charged_bytes, charges_count;
-    size_t reserve_bytes, rendering_bytes; /* The second is a part of the first. */
-    bool was_short;                        /* The last alert had to be ranked. */
+    size_t reserve_bytes;
+    size_t flush_bytes, rendering_bytes; /* Parts of reserve_bytes. */
+    bool was_short;                      /* The last alert had to be ranked. */
     size_t by_name[COUNTERS], by_origin[COUNTERS];
 };
 
@@ -119,21 +117,54 @@ void alert_budget_release(struct alert_budget *budget, struct alert_charge *char
     *charge = (struct alert_charge){ 0 };
 }
 
+size_t alert_budget_rendering_bytes(const struct alert *alert, unsigned omitted_texts)
+{
+    const struct alert_schema *schema = alert->schema;
+    size_t rendered_bytes =
+        ALERT_FIXED_BYTES + PAIR_FIXED_BYTES * (schema->labels_count + schema->annotations_count);
+    struct label pair;
+    for (struct alert_walk walk = alert_walk_labels(alert); alert_walk_next(&walk, &pair);)
+        rendered_bytes += pair.name.n + pair.value.n;
+
+    /* An omitted text is only in the sender's copy of the alert or of its schema. */
+    size_t own_bytes = 0, shared_bytes = 0;
+    const struct label *shared = schema->pairs + schema->labels_count;
+    for (struct alert_walk walk = alert_walk_annotations(alert); alert_walk_next(&walk, &pair);
+         shared++) {
+        if (!(omitted_texts & ALERT_TEXT_ANNOTATIONS)) {
+            rendered_bytes += pair.name.n + pair.value.n;
+            continue;
+        }
+        shared_bytes += shared->name.n + shared->value.n;
+        if (pair.value.p != shared->value.p)
+            own_bytes += pair.value.n;
+    }
+    if (omitted_texts & ALERT_TEXT_URL)
+        shared_bytes += schema->generator_url.n;
+    else
+        rendered_bytes += schema->generator_url.n;
+
+    /* One reference to a schema belongs to the table, and the others to alerts. */
+    const size_t alerts_count = max_size(atomic_load(&schema->refs.count) - 1, 1);
+    return ALERT_RENDERING_COPIES * rendered_bytes + own_bytes + shared_bytes / alerts_count;
+}
+
 void alert_budget_reserve(struct alert_budget *budget, struct alert_reserve reserve)
 {
     /* A reload can merge groups into one that does not fit. Its reserve grows only as far as the
      * group itself could have, or it would keep all other alerts out. */
-    size_t rendering_bytes = RENDERING_COPIES * reserve.largest_group_bytes;
+    size_t rendering_bytes = reserve.largest_group_bytes;
     if (rendering_bytes > budget->rendering_bytes) {
         const uint64_t room_bytes = memory_room_bytes(MEMORY_LARGE_GROUP_ALERTS, usage_of(budget));
         rendering_bytes = budget->rendering_bytes +
                           min_u64(rendering_bytes - budget->rendering_bytes, room_bytes);
     }
 
-    const size_t bytes = reserve.flush_bytes + rendering_bytes;
+    const size_t bytes = reserve.flush_bytes + reserve.log_bytes + rendering_bytes;
     if (budget->memory && bytes != budget->reserve_bytes)
         memory_set_peak(budget->memory, bytes);
     budget->reserve_bytes = bytes;
+    budget->flush_bytes = reserve.flush_bytes;
     budget->rendering_bytes = rendering_bytes;
 }
 
@@ -160,7 +191,7 @@ static enum memory_class class_of(const struct alert_budget *budget, struct aler
     if (rank.kind != ALERT_RANK_NOTIFIED || rank.group_alerts == 0)
         return MEMORY_ALERTS;
 
-    const size_t peak_bytes = (1 + RENDERING_COPIES) * alert_budget_average_bytes(budget);
+    const size_t peak_bytes = (1 + ALERT_RENDERING_COPIES) * alert_budget_average_bytes(budget);
     const bool is_large = rank.group_alerts * peak_bytes > limit_bytes_of(budget) / 100;
     return is_large ? MEMORY_LARGE_GROUP_ALERTS : MEMORY_SMALL;
 }
@@ -194,9 +225,12 @@ static bool admit(struct alert_budget *budget, enum memory_class class, uint64_t
 static bool fits(struct alert_budget *budget, const struct alert_spec *spec,
                  struct alert_charge charge, size_t more_bytes)
 {
-    /* Alerts that share their text take much less than their charges. */
+    /* A flood consists of its alerts and their groups. Alerts that share their text take much less
+     * than their charges, so those count only up to the memory that is allocated. */
     const struct memory_usage usage = usage_of(budget);
-    const uint64_t alerts_bytes = min_u64(alert_budget_used_bytes(budget), usage.used_bytes);
+    const uint64_t allocated_bytes = usage.used_bytes - budget->reserve_bytes;
+    const uint64_t alerts_bytes =
+        min_u64(budget->charged_bytes, allocated_bytes) + budget->flush_bytes;
     const uint64_t own_bytes = OWN_SIZE_FACTOR * more_bytes;
 
     /* Ranking is costly, so try the worst case first: the lowest class, and an alert that resembles

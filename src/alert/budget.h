@@ -60,13 +60,24 @@ MUST_CHECK bool alert_budget_charge(struct alert_budget *budget, const struct al
 /* Returns a charge to the budget and zeroes it. */
 void alert_budget_release(struct alert_budget *budget, struct alert_charge *charge);
 
+/* The long texts of an alert that a notification can leave out. */
+enum alert_text { ALERT_TEXT_ANNOTATIONS = 1, ALERT_TEXT_URL = 2, ALERT_TEXT_ALL = 3 };
+
+/* A sender holds a copy of the alerts that it renders, and the body of the notification. */
+#define ALERT_RENDERING_COPIES 2
+
+/* Estimates the bytes that an alert adds to a notification in progress. omitted_texts is the set of
+ * enum alert_text that the notification does not contain. */
+size_t alert_budget_rendering_bytes(const struct alert *alert, unsigned omitted_texts);
+
 /* What the stored alerts will need when they are notified. */
 struct alert_reserve {
-    size_t flush_bytes;         /* The peak of the groups and the notification log. */
-    size_t largest_group_bytes; /* The charges of the largest group that has an integration. */
+    size_t flush_bytes;         /* For the flushes of all groups. */
+    size_t largest_group_bytes; /* The highest sum of alert_budget_rendering_bytes() in a group. */
+    size_t log_bytes;           /* For copies of the notification log. */
 };
 
-/* Keeps room for the flushes, and for rendering the largest group once. */
+/* Keeps room for the flushes, for the log, and for rendering the largest group once. */
 void alert_budget_reserve(struct alert_budget *budget, struct alert_reserve reserve);
 
 /* Return the sum of all charges and the reserve, and the average charge, in bytes. */

@@ -192,6 +192,11 @@ void replica_view_changed(struct replica *replica, struct replica_message *messa
         replica->has_upstream = replica->has_upstream || (!self && !peer);
     }
 
+    const enum nflog_peers peers =
+        replica->has_upstream ? NFLOG_PEERS_ALERTMANAGER : NFLOG_PEERS_TOCSIN;
+    nflog_set_peers(alert_engine_nflog(replica->engine),
+                    view->members_count > 1 ? peers : NFLOG_PEERS_NONE);
+
     struct sender_members *all = ARENA_NEW(&message->arena, struct sender_members);
     *all = (struct sender_members){ members, view->members_count, view->position };
     struct replica_effect *effect = replica_add_effect(replica, REPLICA_EFFECT_MEMBERS);

@@ -176,15 +176,17 @@ static void free_next_config(struct dispatch *dispatcher)
 static struct alert_reserve groups_reserve(const struct dispatch *dispatcher)
 {
     const struct group_memory *memory = &dispatcher->memory;
-    struct alert_reserve reserve = { memory->bytes + dispatcher->unrouted_count * ALERT_GROUP_BYTES,
-                                     0 };
+    struct alert_reserve reserve = { .flush_bytes = memory->bytes + dispatcher->unrouted_count *
+                                                                        ALERT_GROUP_BYTES };
     if (memory->by_size.count)
         reserve.largest_group_bytes = size_from_i64(-heap_min_key(&memory->by_size));
     if (dispatcher->phase == PHASE_RUNNING)
         return reserve;
-    return (struct alert_reserve){ max_size(reserve.flush_bytes, memory->previous.flush_bytes),
-                                   max_size(reserve.largest_group_bytes,
-                                            memory->previous.largest_group_bytes) };
+    return (struct alert_reserve){
+        .flush_bytes = max_size(reserve.flush_bytes, memory->previous.flush_bytes),
+        .largest_group_bytes =
+            max_size(reserve.largest_group_bytes, memory->previous.largest_group_bytes)
+    };
 }
 
 void dispatch_update_budget(struct dispatch *dispatcher)
@@ -195,12 +197,13 @@ void dispatch_update_budget(struct dispatch *dispatcher)
         const size_t groups = dispatcher->timers_restored.count;
         const size_t members = alert_store_count(dispatcher->alerts) / max_size(groups, 1);
         dispatcher->memory.previous =
-            (struct alert_reserve){ groups * ALERT_GROUP_BYTES,
-                                    members * alert_budget_average_bytes(budget) };
+            (struct alert_reserve){ .flush_bytes = groups * ALERT_GROUP_BYTES,
+                                    .largest_group_bytes = ALERT_RENDERING_COPIES * members *
+                                                           alert_budget_average_bytes(budget) };
     }
 
     struct alert_reserve reserve = groups_reserve(dispatcher);
-    reserve.flush_bytes += nflog_peak_bytes(dispatcher->log);
+    reserve.log_bytes = nflog_reserve_bytes(dispatcher->log);
     alert_store_reserve(dispatcher->alerts, reserve);
 }
 

@@ -41,7 +41,7 @@ struct group {
     uint64_t id;    /* dispatch_group_id(); stable across restarts and reloads. */
     struct group_identity *identity;
     struct members members;
-    int64_t members_bytes;      /* The sum of their charges (alert/budget.h). */
+    int64_t members_bytes;      /* The memory for rendering them. */
     struct heap_entry by_size;  /* See struct group_memory. */
     size_t index;               /* Index in dispatch.groups. */
     struct notify_flush *flush; /* The flush in progress, or NULL. */
@@ -90,6 +90,7 @@ struct route_cache_entry {
         struct group **many;
     } u;
     uint32_t bytes;       /* What the alert adds to the members_bytes of its groups. */
+    uint32_t charged;     /* Its charge when `bytes` was computed. */
     uint32_t stamp;       /* The entry is stale unless this equals dispatch.stamp. */
     uint32_t groups : 31; /* Number of groups that are not NULL. */
     uint32_t is_many : 1;

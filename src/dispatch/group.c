@@ -247,6 +247,41 @@ static void add_members_bytes(struct dispatch *dispatcher, struct group *group, 
         heap_put(&dispatcher->memory.by_size, &group->by_size, -group->members_bytes);
 }
 
+/* Returns the set of enum alert_text that no integration of a receiver needs a reserve for. */
+static unsigned omitted_texts_of(const struct notify_receiver *receiver, struct alert_charge charge)
+{
+    /* A message that max_alerts keeps below this size fits into the room above the thresholds. */
+    const size_t small_message_bytes = 1 << 20;
+    const size_t small_alerts_max = small_message_bytes / max_size(charge.bytes, 1);
+
+    unsigned omitted = ALERT_TEXT_ALL;
+    for (size_t i = 0; i < receiver->n; i++)
+        if (receiver->v[i].alerts_max == 0 || receiver->v[i].alerts_max > small_alerts_max)
+            omitted &= receiver->v[i].omitted_texts;
+    return omitted;
+}
+
+/* Estimates the memory for rendering an alert on any of its routes, and updates its groups. */
+static void update_rendering_bytes(struct dispatch *dispatcher, const struct alert_slot *slot,
+                                   struct route_cache_entry *cached)
+{
+    unsigned omitted = ALERT_TEXT_ALL;
+    for (size_t i = 0; i < cached->set->n_all; i++) {
+        const struct route *route = route_tree_at(dispatcher->config.routes, cached->set->v[i]);
+        omitted &=
+            omitted_texts_of(&dispatcher->config.receivers->v[route->receiver_index], slot->charge);
+    }
+    const uint32_t bytes =
+        (uint32_t)min_size(alert_budget_rendering_bytes(slot->value, omitted), UINT32_MAX);
+
+    struct group **groups = dispatch_route_cache_groups(cached);
+    for (size_t i = 0; i < cached->set->n_all; i++)
+        if (groups[i])
+            add_members_bytes(dispatcher, groups[i], (int64_t)bytes - cached->bytes);
+    cached->bytes = bytes;
+    cached->charged = slot->charge.bytes;
+}
+
 static struct group *group_new(struct dispatch *dispatcher, const struct route *route,
                                fingerprint fp, struct labels labels, const struct alert_slot *first)
 {
@@ -421,10 +456,8 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
         if (groups[i])
             dispatch_derived_alert_updated(dispatcher, groups[i], slot, starts_firing);
 
-    for (size_t i = 0; cached->bytes != slot->charge.bytes && i < cached->set->n_all; i++)
-        if (groups[i])
-            add_members_bytes(dispatcher, groups[i], (int64_t)slot->charge.bytes - cached->bytes);
-    cached->bytes = slot->charge.bytes;
+    if (cached->charged != slot->charge.bytes)
+        update_rendering_bytes(dispatcher, slot, cached);
 
     /* Join the missing groups. A re-sent alert is in all of them already. */
     for (size_t i = 0; i < cached->set->n_all && cached->groups != cached->set->n_all; i++) {

@@ -46,7 +46,8 @@ struct nflog {
     size_t slots_count, slots_capacity;
     size_t *free;
     size_t free_count, free_capacity;
-    size_t text_bytes; /* The total size of the keys and records. */
+    size_t key_bytes, record_bytes; /* The totals of all entries. */
+    enum nflog_peers peers;
     struct buf scratch;
     void (*merged)(void *arg, struct str key);
     void *merged_arg;
@@ -463,16 +464,33 @@ static void remove_entry(struct nflog *log, struct stored_entry *stored)
     log->slots[stored->index] = NULL;
     MEM_RESERVE(log->free, log->free_capacity, log->free_count + 1);
     log->free[log->free_count++] = stored->index;
-    log->text_bytes -= stored->key.n + stored->record.n;
+    log->key_bytes -= stored->key.n;
+    log->record_bytes -= stored->record.n;
     mem_free(stored);
 }
 
-size_t nflog_peak_bytes(const struct nflog *log)
+size_t nflog_stored_bytes(const struct nflog *log)
 {
-    /* An entry has a header and three table slots. A snapshot or a state exchange copies its text,
-     * and the exchange also holds the peer's copy. */
-    const size_t entry_bytes = 192, text_copies = 3;
-    return log->by_key.count * entry_bytes + log->text_bytes * text_copies;
+    const size_t entry_bytes = 192; /* A header and three table slots. */
+    return log->by_key.count * entry_bytes + log->key_bytes + log->record_bytes;
+}
+
+void nflog_set_peers(struct nflog *log, enum nflog_peers peers)
+{
+    log->peers = peers;
+}
+
+size_t nflog_reserve_bytes(const struct nflog *log)
+{
+    /* A snapshot needs one copy of the records. The other figures were measured with three replicas
+     * and logs of 1 to 12 MiB. tocsin peers exchange pages, but Alertmanager sends its whole
+     * state. */
+    const size_t paged_bytes_max = 12 << 20;
+    if (log->peers == NFLOG_PEERS_ALERTMANAGER)
+        return 5 * log->record_bytes;
+    if (log->peers == NFLOG_PEERS_TOCSIN)
+        return log->record_bytes + min_size(2 * log->record_bytes, paged_bytes_max);
+    return log->record_bytes;
 }
 
 /* Stores a copy of record under key, replacing any existing entry. */
@@ -501,8 +519,9 @@ static void store_record(struct nflog *log, struct str key, struct str record,
     stored->index = before ? before->index : allocate_slot(log);
     log->slots[stored->index] = stored;
     ASSERT(log->by_key.count + log->free_count == log->slots_count); /* N2 */
-    log->text_bytes += key.n + record.n;
-    log->text_bytes -= before ? before->key.n + before->record.n : 0;
+    log->key_bytes += before ? 0 : key.n;
+    log->record_bytes += record.n;
+    log->record_bytes -= before ? before->record.n : 0;
     mem_free(before);
 }
 

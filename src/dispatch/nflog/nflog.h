@@ -134,9 +134,15 @@ void nflog_log(struct nflog *log, struct wire_time now, const struct nflog_entry
 void nflog_extend(struct nflog *log, struct wire_time now, const struct nflog_entry *entry,
                   int64_t min_life_ms, struct buf *record);
 
-/* Returns an estimate of the memory that the log needs while it is written or exchanged, in
- * bytes. */
-size_t nflog_peak_bytes(const struct nflog *log);
+/* Returns an estimate of the memory that the entries occupy, in bytes. */
+size_t nflog_stored_bytes(const struct nflog *log);
+
+/* Sets the peers with which the log is exchanged. NFLOG_PEERS_ALERTMANAGER means at least one. */
+enum nflog_peers { NFLOG_PEERS_NONE, NFLOG_PEERS_TOCSIN, NFLOG_PEERS_ALERTMANAGER };
+void nflog_set_peers(struct nflog *log, enum nflog_peers peers);
+
+/* Returns the additional bytes that the log needs while it is written or exchanged. */
+size_t nflog_reserve_bytes(const struct nflog *log);
 
 /* Removes expired entries, examining at most count_max slots from *cursor, which starts at 0.
  * Returns true if slots remain. */

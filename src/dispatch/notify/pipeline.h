@@ -45,8 +45,9 @@ struct notify_integration {
     const char *name;   /* Integration name, for example "webhook". */
     uint32_t idx;       /* Index among the receiver's integrations of this kind. */
     bool send_resolved;
-    bool resolves_muted; /* send_resolved_when_muted applies. This implies send_resolved. */
-    uint64_t alerts_max; /* Maximum number of alerts per message; 0 means no limit. */
+    bool resolves_muted;    /* send_resolved_when_muted applies. This implies send_resolved. */
+    uint64_t alerts_max;    /* Maximum number of alerts per message; 0 means no limit. */
+    unsigned omitted_texts; /* The result of receiver_omitted_texts(), or 0. */
 };
 struct delayed_receiver;
 struct notify_receiver {

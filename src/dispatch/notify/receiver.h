@@ -175,6 +175,9 @@ struct receiver_type {
      * as success. */
     bool reads_success;
 
+    /* Its requests can contain the alerts themselves, besides the output of templates. */
+    bool sends_alerts;
+
     /* Ends with a zeroed entry. It is NULL if message_style has no effect on the integration. */
     const struct styled_field *styled_fields;
 

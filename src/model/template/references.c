@@ -102,3 +102,31 @@ bool template_visit_references(const struct linked_text *text, template_referenc
     mem_free(search.pending);
     return uses_file;
 }
+
+/* Returns template_read.is_consumed for the value that the instruction before `next` has pushed. */
+static bool is_consumed_by(const struct instruction *next)
+{
+    if (next->op == OP_CALL)
+        return !str_eq(next->call->name, STR("len"));
+    return next->op != OP_FIELD && next->op != OP_JUMP_UNLESS && next->op != OP_LOOP_START &&
+           next->op != OP_STORE && next->op != OP_TEMPLATE;
+}
+
+void template_visit_reads(const struct linked_text *text, template_read_fn *visit, void *arg)
+{
+    struct search search = { .text = text };
+    add_template(&search, text->main);
+
+    while (search.pending_count > 0) {
+        const struct position at = search.pending[--search.pending_count];
+        if (selects_member(at.instruction))
+            visit(arg, (struct template_read){ at.instruction->text,
+                                               is_consumed_by(at.instruction + 1) });
+        else if (at.instruction->op == OP_LOAD)
+            visit(arg, (struct template_read){ STR_EMPTY, is_consumed_by(at.instruction + 1) });
+        add_successors(&search, at);
+    }
+
+    map64_deinit(&search.seen);
+    mem_free(search.pending);
+}

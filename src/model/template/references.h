@@ -33,4 +33,22 @@ MUST_CHECK bool template_list_references(struct template_set *set, struct str te
  * be called on any thread. */
 bool template_uses_file(struct template_set *set, struct str text);
 
+/* A place at which a template reads a value. */
+struct template_read {
+    struct str
+        member; /* The name of the field, key or method. It is empty for a variable or dot. */
+
+    /* The value may be printed or passed to a function. Otherwise the template only selects a
+     * member of it, tests it, counts it, iterates over it or assigns it to a variable or dot. */
+    bool is_consumed;
+};
+
+/* The string in `read` is valid only during the call. */
+typedef void template_read_fn(void *arg, struct template_read read);
+
+/* Calls `visit` for each read in the text and in the templates that it can reach, including the
+ * built-in ones. A text that cannot be parsed has none. May be called on any thread. */
+void template_list_reads(struct template_set *set, struct str text, template_read_fn *visit,
+                         void *arg);
+
 #endif

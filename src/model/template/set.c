@@ -169,6 +169,16 @@ bool template_list_references(struct template_set *set, struct str text,
     return true;
 }
 
+void template_list_reads(struct template_set *set, struct str text, template_read_fn *visit,
+                         void *arg)
+{
+    struct compiled *compiled = compile(set, STR_EMPTY, text, &(struct err){ 0 });
+    if (!compiled)
+        return;
+    template_visit_reads(&compiled->text, visit, arg);
+    compiled_free(compiled);
+}
+
 bool template_uses_file(struct template_set *set, struct str text)
 {
     struct compiled *compiled = compile(set, STR_EMPTY, text, &(struct err){ 0 });

@@ -55,6 +55,9 @@ const struct definition *vm_find_template(const struct linked_text *text, struct
 bool template_visit_references(const struct linked_text *text, template_reference_fn *visit,
                                void *arg);
 
+/* Implements template_list_reads() for a compiled text. */
+void template_visit_reads(const struct linked_text *text, template_read_fn *visit, void *arg);
+
 /* Runs text->main with state->run->data as the dot and appends the output to out, whose limit
  * bounds the output. Errors and partial output are as for template_render_text(). */
 MUST_CHECK bool vm_run(struct render_state *state, const struct linked_text *text, struct buf *out,

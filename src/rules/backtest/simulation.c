@@ -163,5 +163,6 @@ bool simulation_advance(struct simulation *sim, wall_ms at_ms, struct err *err)
 
 size_t simulation_bytes(const struct simulation *sim)
 {
-    return alert_budget_used_bytes(alert_store_budget(sim->alerts)) + sim->arena.used_bytes;
+    return alert_budget_used_bytes(alert_store_budget(sim->alerts)) + nflog_stored_bytes(sim->log) +
+           sim->arena.used_bytes;
 }

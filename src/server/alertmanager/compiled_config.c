@@ -9,6 +9,7 @@
 #include "config/lint.h"
 #include "config/template_files.h"
 #include "dispatch/notify/default_templates.h"
+#include "dispatch/notify/omitted_texts.h"
 #include "io/net/tls.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
@@ -58,6 +59,7 @@ static void build_receiver(struct compiled_config *compiled, const struct config
     struct notify_integration *integrations =
         arena_alloc_array(&compiled->arena, total, sizeof *integrations);
 
+    const bool is_actionable = config_receiver_is_actionable(compiled->config, from);
     size_t n = 0;
     for (size_t kind = 0; kind < RECEIVER_KINDS; kind++)
         for (size_t i = 0; i < from->kinds[kind].n; i++) {
@@ -73,13 +75,16 @@ static void build_receiver(struct compiled_config *compiled, const struct config
                 .alerts_max =
                     receiver_types[kind]->alerts_max ? receiver_types[kind]->alerts_max(config) : 0
             };
+            if (compiled->templates && !is_actionable)
+                integrations[n - 1].omitted_texts =
+                    receiver_omitted_texts(receiver_types[kind], config, compiled->templates);
         }
     *to = (struct notify_receiver){
         .name = from->name,
         .v = integrations,
         .n = n,
         .fallback = from->fallback,
-        .is_actionable = config_receiver_is_actionable(compiled->config, from),
+        .is_actionable = is_actionable,
     };
 }
 

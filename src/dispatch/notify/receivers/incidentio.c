@@ -181,6 +181,7 @@ const struct receiver_type incidentio_type = {
                           .check = check),
     .name = "incidentio",
     .finish = receiver_finish_http,
+    .sends_alerts = true,
     .step = step,
     .alerts_max = alerts_max,
     .list_files = list_files,

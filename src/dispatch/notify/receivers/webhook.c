@@ -121,6 +121,7 @@ const struct receiver_type webhook_type = {
     .name = "webhook",
     .styled_fields = styled_fields,
     .finish = receiver_finish_http,
+    .sends_alerts = true,
     .step = step,
     .alerts_max = alerts_max,
 };

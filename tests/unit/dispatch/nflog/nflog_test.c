@@ -320,20 +320,26 @@ static void entry_is_extended_once_half_of_the_retention_is_left(void **state)
                  log_notification(peer, query(local, KEY).timestamp, query(local, KEY)));
 }
 
-/* The estimate is three times the encoded size, plus a fixed overhead of 100 to 300 bytes. */
-static void memory_estimate_covers_three_copies_until_collection(void **state)
+/* The stored size is that of the text, plus a fixed overhead of 100 to 300 bytes. The numbers of
+ * copies were measured in real clusters. */
+static void memory_estimates_follow_the_entries_and_the_peers(void **state)
 {
     (void)state;
     const struct str record = log_notification(local, at_s(0), ENTRY(FIRING(1)));
-    const size_t peak_bytes = nflog_peak_bytes(local);
-    assert_in_range(peak_bytes - 3 * (KEY.n + record.n), 100, 300);
+    const size_t stored_bytes = nflog_stored_bytes(local);
+    assert_in_range(stored_bytes - (KEY.n + record.n), 100, 300);
 
-    /* The replacement is one byte longer. */
+    /* The replacement is one byte longer, and thus as long as the first with its length prefix. */
     log_notification(local, at_s(1), ENTRY(FIRING(1, 2)));
-    assert_int_equal(nflog_peak_bytes(local), peak_bytes + 3);
+    assert_int_equal(nflog_stored_bytes(local), stored_bytes + 1);
+    assert_int_equal(nflog_reserve_bytes(local), record.n);
+    nflog_set_peers(local, NFLOG_PEERS_TOCSIN);
+    assert_int_equal(nflog_reserve_bytes(local), 3 * record.n);
+    nflog_set_peers(local, NFLOG_PEERS_ALERTMANAGER);
+    assert_int_equal(nflog_reserve_bytes(local), 5 * record.n);
 
     collect_garbage(at_s(RETENTION_S));
-    assert_int_equal(nflog_peak_bytes(local), 0);
+    assert_int_equal(nflog_stored_bytes(local) + nflog_reserve_bytes(local), 0);
 }
 
 /* Each round logs 20 entries with new keys and collects them. A scan of only 20 slots reaches the
@@ -755,7 +761,7 @@ int main(void)
         TEST(free_accepts_null),
         TEST(retention_limits_entry_lifetime),
         TEST(entry_is_extended_once_half_of_the_retention_is_left),
-        TEST(memory_estimate_covers_three_copies_until_collection),
+        TEST(memory_estimates_follow_the_entries_and_the_peers),
         TEST(freed_slots_are_reused),
         TEST(entries_keep_slots_during_incremental_scans),
         TEST(merge_accepts_only_a_newer_entry),
