@@ -122,7 +122,6 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
     dispatcher->start_at = mono_add(now, options->start_delay_ms);
     arena_init(&dispatcher->scratch, ARENA_NO_LIMIT);
 
-    dispatcher->views.pool = dispatch_view_pool_new();
     metric_stats_init(options->group_keys_in_metrics ? dispatch_metrics_keyed : dispatch_metrics,
                       dispatch_metrics_count, &dispatcher->stats);
     alert_store_on_end(alerts, ALERT_CACHE_DISPATCH, on_alert_freed, dispatcher);
@@ -317,7 +316,6 @@ void dispatch_free(struct dispatch *dispatcher)
     silencer_free(dispatcher->silencer);
     free_restored(dispatcher);
     dispatch_view_release(dispatcher->views.latest);
-    dispatch_view_pool_release(dispatcher->views.pool);
     timer_heap_deinit(&dispatcher->timers);
     mem_free(dispatcher->groups);
     mem_free(dispatcher->retired);
@@ -769,6 +767,7 @@ void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wa
     } else {
         run_slices(dispatcher, out);
     }
+    dispatch_view_drop_outdated(dispatcher);
     dispatch_update_budget(dispatcher);
 }
 

@@ -150,7 +150,6 @@ struct due_groups {
 /* The state of view.c. */
 struct dispatch_views {
     struct dispatch_view *latest; /* Retained, or NULL. */
-    struct view_pool *pool;
     uint64_t built_count;
 };
 
@@ -215,8 +214,6 @@ struct dispatch {
     struct dispatch_stats stats;
     struct inhibit_stats inhibit_stats;
 };
-
-struct view_pool;
 
 /* The timer that a group had before a restart or reload. */
 struct restored_timer {
@@ -328,8 +325,8 @@ notify_progress_fn dispatch_derived_progress;
 
 /* ---- view.c ---- */
 
-struct view_pool *dispatch_view_pool_new(void);
-void dispatch_view_pool_release(struct view_pool *pool);
+/* Releases the latest view if the alerts, silences or groups have changed since it was built. */
+void dispatch_view_drop_outdated(struct dispatch *dispatcher);
 
 /* ---- history_events.c ---- */
 

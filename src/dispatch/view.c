@@ -6,11 +6,8 @@
  *   passed because an alert ended, or a silence or time interval may have started or ended.
  * - V2: A view never points into the dispatcher. It copies silence IDs and retains the alerts,
  *   group identities, routing tree, receivers and the router, which owns the route sets.
- * - V3: A view does not change while anything other than the dispatcher holds it. If only the
- *   dispatcher does, the rows are rewritten in place. An unchanged row keeps its reference, so
- *   polling 100,000 alerts is a sequential scan that touches no alert. Otherwise the new view
- *   reuses the rows of the last released view, because faulting in fresh pages costs more than
- *   writing the rows. */
+ * - V3: A view never changes. The dispatcher releases an outdated one, which would otherwise keep
+ *   the previous version of every alert in memory. */
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
@@ -22,24 +19,11 @@
  */
 static const uint32_t PREFETCH_AHEAD = 16;
 
-struct row_block {
-    size_t capacity;
-    struct dispatch_alert_row v[];
-};
-
-/* Holds one block of rows for reuse by the next view. The dispatcher and its views share the pool
- * by reference count. */
-struct view_pool {
-    struct refcount refs;
-    _Atomic(struct row_block *) spare;
-};
 struct view_cache {            /* A view together with its private state. */
     struct dispatch_view view; /* Must be the first member. */
-    struct row_block *rows;
-    size_t retained; /* Number of rows that hold a reference to their alert. */
+    struct dispatch_alert_row *rows;
     struct group_identity **identities;
     struct router *router;
-    struct view_pool *pool;
     uint64_t alerts_version, silences_version, groups_version;
     struct wire_time valid_until;
 };
@@ -59,52 +43,7 @@ static struct view_cache *cache_of(struct dispatch_view *view)
     return (struct view_cache *)(void *)view;
 }
 
-/* ---- The pool ---- */
-
-struct view_pool *dispatch_view_pool_new(void)
-{
-    struct view_pool *pool = MEM_NEW(struct view_pool);
-    refcount_init(&pool->refs);
-    return pool;
-}
-
-void dispatch_view_pool_release(struct view_pool *pool)
-{
-    if (!refcount_release(&pool->refs))
-        return;
-    mem_free(atomic_load(&pool->spare));
-    mem_free(pool);
-}
-
-/* Makes room for count rows. Existing rows of the cache are preserved. */
-static void reserve_rows(struct view_cache *cache, size_t count)
-{
-    /* Rows from the pool hold no references (V3). */
-    ASSERT(cache->retained <= (cache->rows ? cache->rows->capacity : 0));
-    if (!cache->rows)
-        cache->rows = atomic_exchange(&cache->pool->spare, NULL);
-    if (!cache->rows || cache->rows->capacity < count) {
-        size_t capacity = count + count / 8 + 64;
-        cache->rows =
-            mem_realloc(cache->rows, sizeof *cache->rows + capacity * sizeof *cache->rows->v);
-        cache->rows->capacity = capacity;
-    }
-    cache->view.alerts = cache->rows->v;
-}
-
 /* ---- Alerts ---- */
-
-/* Makes row i hold a reference to the slot's value, and releases the one that it held before
- * (V3). */
-static void set_alert(struct view_cache *cache, size_t i, struct dispatch_alert_row *row,
-                      const struct alert_slot *slot)
-{
-    const struct alert *before = i < cache->retained ? row->alert : NULL;
-    if (before == slot->value)
-        return;
-    row->alert = alert_retain(slot->value);
-    alert_release(before);
-}
 
 static void set_silences(struct view_builder *builder, struct dispatch_alert_row *row,
                          struct alert_slot *slot)
@@ -140,8 +79,8 @@ static void set_silences(struct view_builder *builder, struct dispatch_alert_row
 
 static void set_row(struct view_builder *builder, size_t i, struct alert_slot *slot)
 {
-    struct dispatch_alert_row *row = &builder->cache->rows->v[i];
-    set_alert(builder->cache, i, row, slot);
+    struct dispatch_alert_row *row = &builder->cache->rows[i];
+    row->alert = alert_retain(slot->value);
     row->ends_at = slot->ends_at;
     row->updated_at = slot->updated_at;
     row->incident = slot->reports->incident.period;
@@ -174,8 +113,8 @@ static void set_alerts(struct view_builder *builder)
     struct alert_store *alerts = builder->dispatcher->alerts;
     struct view_cache *cache = builder->cache;
     size_t count = alert_store_count(alerts), i = 0;
-    bool has_no_rows = cache->retained == 0;
-    reserve_rows(cache, count);
+    cache->rows = mem_alloc_array(count, sizeof *cache->rows);
+    cache->view.alerts = cache->rows;
 
     struct alert_slot *slot;
     for (uint32_t cursor = 0; (slot = alert_store_next(alerts, &cursor)) != NULL; i++) {
@@ -185,30 +124,16 @@ static void set_alerts(struct view_builder *builder)
         if (ahead) {
             __builtin_prefetch(ahead->cache[ALERT_CACHE_INHIBIT]);
             __builtin_prefetch(ahead->cache[ALERT_CACHE_SILENCE]);
-            if (has_no_rows)
-                __builtin_prefetch(ahead->value, 1);
+            __builtin_prefetch(ahead->value, 1);
         }
         set_row(builder, i, slot);
     }
 
     ASSERT(i == count);
-    for (size_t k = count; k < cache->retained; k++)
-        alert_release(cache->rows->v[k].alert);
-    cache->retained = cache->view.alerts_count = count;
+    cache->view.alerts_count = count;
 }
 
 /* ---- Groups ---- */
-
-static void release_groups(struct view_cache *cache)
-{
-    for (size_t i = 0; i < cache->view.groups_count; i++)
-        dispatch_group_identity_release(cache->identities[i]);
-    mem_free(cache->identities);
-    mem_free(cache->view.groups);
-    cache->identities = NULL;
-    cache->view.groups = NULL;
-    cache->view.groups_count = 0;
-}
 
 /* Lists the time intervals that mute the row's route. */
 static void set_muted_by(struct view_builder *builder, struct dispatch_group_row *row)
@@ -286,31 +211,13 @@ static void set_groups(struct view_builder *builder)
 
 /* ---- Views ---- */
 
-static struct view_cache *cache_new(struct dispatch *dispatcher)
+/* Returns a view of the current state, with one reference. */
+static struct dispatch_view *build_view(struct dispatch *dispatcher, struct wire_time now,
+                                        bool groups)
 {
     struct view_cache *cache = MEM_NEW(struct view_cache);
     refcount_init(&cache->view.refs);
     arena_init(&cache->view.arena, ARENA_NO_LIMIT);
-    cache->pool = dispatcher->views.pool;
-    refcount_retain(&cache->pool->refs);
-    return cache;
-}
-
-static void release_config(struct view_cache *cache)
-{
-    route_tree_release(cache->view.routes);
-    notify_receivers_release(cache->view.receivers);
-    router_release(cache->router);
-}
-
-/* Fills the cache with the current state. The dispatcher must hold the only reference. */
-static void build_view(struct dispatch *dispatcher, struct view_cache *cache, struct wire_time now,
-                       bool groups)
-{
-    ASSERT(!refcount_is_shared(&cache->view.refs)); /* V3 */
-    release_groups(cache);
-    release_config(cache);
-    arena_reset(&cache->view.arena);
 
     cache->view.now = now;
     cache->view.routes = route_tree_retain(dispatcher->config.routes);
@@ -342,6 +249,7 @@ static void build_view(struct dispatch *dispatcher, struct view_cache *cache, st
     cache->silences_version = silence_store_version(dispatcher->silences);
     cache->groups_version = dispatcher->version;
     cache->view.version = ++dispatcher->views.built_count;
+    return &cache->view;
 }
 
 /* Returns true if the cache is still valid at `now` and includes the groups if they are
@@ -356,12 +264,21 @@ static bool is_current(const struct dispatch *dispatcher, const struct view_cach
            wire_time_cmp(now, cache->valid_until) < 0 && wire_time_cmp(now, cache->view.now) >= 0;
 }
 
+void dispatch_view_drop_outdated(struct dispatch *dispatcher)
+{
+    struct dispatch_view *latest = dispatcher->views.latest;
+    if (!latest || is_current(dispatcher, cache_of(latest), latest->now, /*groups=*/false))
+        return;
+    dispatch_view_release(latest);
+    dispatcher->views.latest = NULL;
+}
+
 size_t dispatch_view_growth_bytes(const struct dispatch *dispatcher)
 {
     const struct dispatch_view *latest = dispatcher->views.latest;
     size_t bytes = alert_store_count(dispatcher->alerts) * sizeof *latest->alerts +
                    silencer_matches_max(dispatcher->silencer) * sizeof(struct str);
-    if (latest && !refcount_is_shared(&latest->refs)) /* V3 */
+    if (latest && !refcount_is_shared(&latest->refs)) /* It is reused or freed first. */
         bytes -= min_size(bytes,
                           latest->alerts_count * sizeof *latest->alerts + latest->arena.used_bytes);
     return bytes;
@@ -374,13 +291,8 @@ struct dispatch_view *dispatch_view(struct dispatch *dispatcher, struct wire_tim
 
     struct view_cache *cache = dispatcher->views.latest ? cache_of(dispatcher->views.latest) : NULL;
     if (!cache || !is_current(dispatcher, cache, now, groups)) {
-        bool is_exclusive = cache && !refcount_is_shared(&cache->view.refs);
-        if (!is_exclusive) {
-            dispatch_view_release(dispatcher->views.latest);
-            cache = cache_new(dispatcher);
-            dispatcher->views.latest = &cache->view;
-        }
-        build_view(dispatcher, cache, now, groups);
+        dispatch_view_release(dispatcher->views.latest);
+        dispatcher->views.latest = build_view(dispatcher, now, groups);
     }
 
     ASSERT(!groups || dispatcher->views.latest->groups);
@@ -394,17 +306,21 @@ void dispatch_view_release(struct dispatch_view *view)
         return;
 
     struct view_cache *cache = cache_of(view);
-    for (size_t i = 0; i < cache->retained; i++) {
-        if (i + PREFETCH_AHEAD < cache->retained)
-            __builtin_prefetch(cache->rows->v[i + PREFETCH_AHEAD].alert, 1);
-        alert_release(cache->rows->v[i].alert);
+    for (size_t i = 0; i < view->alerts_count; i++) {
+        if (i + PREFETCH_AHEAD < view->alerts_count)
+            __builtin_prefetch(cache->rows[i + PREFETCH_AHEAD].alert, 1);
+        alert_release(cache->rows[i].alert);
     }
+    mem_free(cache->rows);
 
-    release_groups(cache);
-    release_config(cache);
+    for (size_t i = 0; i < view->groups_count; i++)
+        dispatch_group_identity_release(cache->identities[i]);
+    mem_free(cache->identities);
+    mem_free(view->groups);
+
+    route_tree_release(view->routes);
+    notify_receivers_release(view->receivers);
+    router_release(cache->router);
     arena_deinit(&view->arena);
-
-    mem_free(atomic_exchange(&cache->pool->spare, cache->rows));
-    dispatch_view_pool_release(cache->pool);
     mem_free(cache);
 }

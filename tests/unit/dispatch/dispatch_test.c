@@ -1880,9 +1880,7 @@ static void post_random_short_alerts(int count)
     }
 }
 
-/* A view, the snapshot that the API reads, reuses the memory of a released one. Nothing of the old
- * content may remain, however the number of alerts changes. */
-static void view_matches_stores_with_new_or_reused_rows(void **state)
+static void view_matches_stores_as_the_alerts_change(void **state)
 {
     (void)state;
     static const int alerts_per_round[] = { 0, 50, 100, 150, 0, 50, 100, 150, 0, 50, 100, 150 };
@@ -1905,7 +1903,7 @@ static void view_matches_stores_with_new_or_reused_rows(void **state)
         struct dispatch_view *view = view_with_groups();
         expect_view_matches_stores(view, fingerprint_of("alertname=Source,severity=critical"));
 
-        /* Hold every third view, so that the next one cannot reuse its rows. */
+        /* Hold every third view while the next one is built. */
         dispatch_view_release(held_view);
         held_view = NULL;
         if (round % 3 == 2)
@@ -1932,26 +1930,18 @@ static void view_outlives_the_dispatcher(void **state)
     dispatch_view_release(view);
 }
 
-/* A view is the snapshot that the API reads, and each renewal of the alert causes a new one. The
- * third view reuses the alert array of the released first one, but must not inherit its groups. */
-static void view_reuses_memory_of_released_view(void **state)
+static void outdated_view_is_released_without_another_read(void **state)
 {
     (void)state;
-    CONFIGURE(.group_by = "[alertname]", .group_wait = "10s", .group_interval = "30s");
+    CONFIGURE(.group_by = "[alertname]");
     FIRE("alertname=A");
-    struct dispatch_view *first = view_with_groups();
-    const struct dispatch_alert_row *rows_of_first = first->alerts;
-    FIRE("alertname=A");
-    struct dispatch_view *second = view_of_alerts();
+    struct dispatch_view *view = view_with_groups();
+    assert_true(refcount_is_shared(&view->refs));
 
-    dispatch_view_release(first);
     FIRE("alertname=A");
-    struct dispatch_view *third = view_of_alerts();
 
-    assert_ptr_equal(third->alerts, rows_of_first);
-    assert_null(third->groups);
-    dispatch_view_release(second);
-    dispatch_view_release(third);
+    assert_false(refcount_is_shared(&view->refs));
+    dispatch_view_release(view);
 }
 
 int main(void)
@@ -2036,9 +2026,9 @@ int main(void)
         TEST(view_is_rebuilt_after_group_change_reload_or_silence),
         TEST(view_shows_groups_with_sorted_alerts_and_mute_intervals),
         TEST(group_muted_by_changes_without_a_flush),
-        TEST(view_matches_stores_with_new_or_reused_rows),
+        TEST(view_matches_stores_as_the_alerts_change),
         TEST(view_outlives_the_dispatcher),
-        TEST(view_reuses_memory_of_released_view),
+        TEST(outdated_view_is_released_without_another_read),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
