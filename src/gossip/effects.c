@@ -3,7 +3,7 @@
 #include "gossip/gossip_int.h"
 
 /* A reset releases the list's memory above this size, for example after a full state. */
-#define OUT_KEEP_BYTES (1u << 20)
+#define OUT_KEEP_BYTES (64u << 10)
 #define LOG_BYTES_MAX  511
 
 void gossip_out_reset(struct gossip_out *out)

@@ -265,9 +265,7 @@ static void write_state(struct gossip *gossip, struct stream *stream, bool join,
     buf_str(&gossip->body, buf_view(&trailer));
     buf_deinit(&trailer);
     write_message(gossip, stream, buf_view(&gossip->body));
-    /* Do not keep the memory of a large state. */
-    if (gossip->body.capacity > GOSSIP_BULK_BYTES * 4)
-        buf_deinit(&gossip->body);
+    buf_deinit(&gossip->body); /* A state is much larger than the other messages. */
 
     counter_add(&gossip->stats->sent_full, 1);
     counter_add(&gossip->stats->sent_size_full, state.n);
