@@ -44,7 +44,7 @@ enum {
     /* The last of these redirects is not followed. */
     REDIRECTS_MAX = 10
 };
-enum { CONNECTIONS_MIN = 8, CONNECTIONS_MAX = 16384, IDLE_CONNECTIONS_MAX = 256 };
+enum { CONNECTIONS_MIN = 8, CONNECTIONS_MAX = 16384, IDLE_CONNECTIONS_MAX = 64 };
 enum {
     /* This many simultaneous calls count as a burst. */
     BURST_CALLS_MIN = 256,

@@ -93,8 +93,10 @@ static void limit_connections(struct connection_pool *pool)
     size_t others = descriptors_of_others(pool), transfers = pool->users - pool->dials;
     size_t left = others < client->connections_max ? client->connections_max - others : 1;
     curl_multi_setopt(pool->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)max_size(left, transfers));
+
+    /* This limit includes the connections that are in use. */
     curl_multi_setopt(pool->multi, CURLMOPT_MAXCONNECTS,
-                      (long)min_size(left, client->idle_connections_max));
+                      (long)min_size(left, transfers + client->idle_connections_max));
 }
 
 /* Makes room for one more connection in the pool. */
@@ -167,6 +169,7 @@ void http_pool_release(struct connection_pool *pool)
 {
     ASSERT(pool->users > 0);
     pool->users--;
+    limit_connections(pool);
     if (pool->users > 0)
         return;
     TAILQ_INSERT_TAIL(&pool->client->idle_pools, pool, idle_link);
