@@ -10,8 +10,10 @@ the usual speed. The phases are:
     crash     the first replica is killed, and new alerts arrive at once
     freeze    the first replica of a new cluster is suspended, as when its machine disappears
 
-Memory is the proportional set size of all processes. A run takes seven minutes. It needs an idle
-machine and a temporary directory on a disk.
+Memory is the proportional set size of all processes. If the machine cannot keep up with either
+program, both are measured with half as many alerts. The ordinary day of quiet.py follows.
+
+A run takes eleven minutes. It needs an idle machine and a temporary directory on a disk.
 """
 
 import collections
@@ -44,6 +46,13 @@ TEXT = (
 Size = collections.namedtuple("Size", "alerts silences warm_up_s measured_s")
 FULL, QUICK = Size(5000, 1000, 40, 100), Size(100, 20, 10, 10)
 Usage = collections.namedtuple("Usage", "cpu_s memory_mib written_mib")
+
+# The senders may be late for a while, but must have caught up at the end.
+LAG_S_MAX, FINAL_LAG_S_MAX = 20, 5
+
+
+class Saturated(Exception):
+    """The senders fell behind their schedule, so the replicas did not get the intended load."""
 
 
 # ---- The workload ----
@@ -312,6 +321,8 @@ def steady(replicas, receiver, size):
     start, seconds = time.monotonic(), size.warm_up_s + size.measured_s
     for second in range(seconds):
         time.sleep(max(0, start + second - time.monotonic()))
+        if time.monotonic() - start > second + LAG_S_MAX:
+            raise Saturated
         if second == size.warm_up_s:
             before, notified_before = usage(pids), receiver.count()
         resend(replicas, alerts, second, rng)
@@ -322,8 +333,8 @@ def steady(replicas, receiver, size):
                 polls.append(poll_dashboard(replicas[second % POLL_S // 3]))
 
     after, notified = usage(pids), receiver.count() - notified_before
-    if time.monotonic() - start > seconds + 5:
-        raise SystemExit("the senders fell behind: use an idle machine, or lower --alerts")
+    if time.monotonic() - start > seconds + FINAL_LAG_S_MAX:
+        raise Saturated
     return {
         ("CPU", "s"): after.cpu_s - before.cpu_s,
         ("Memory", "MiB"): statistics.mean(memory),
@@ -351,23 +362,42 @@ def failover(replicas, receiver, name, number):
 def measure(binary, size):
     receiver = Receiver()
     config = alertmanager_config(scratch(), json.dumps(configuration(receiver)))
-    with cluster(binary, config) as replicas:
-        costs = steady(replicas, receiver, size)
-        crash = failover(replicas, receiver, "crash", signal.SIGKILL)
-    with cluster(binary, config) as replicas:
-        freeze = failover(replicas, receiver, "freeze", signal.SIGSTOP)
-    receiver.shutdown()
+    try:
+        with cluster(binary, config) as replicas:
+            costs = steady(replicas, receiver, size)
+            crash = failover(replicas, receiver, "crash", signal.SIGKILL)
+        with cluster(binary, config) as replicas:
+            freeze = failover(replicas, receiver, "freeze", signal.SIGSTOP)
+    finally:
+        receiver.shutdown()
     return crash | freeze | costs
 
 
 def run(opt):
     size = QUICK if opt.quick else FULL._replace(alerts=opt.alerts or FULL.alerts)
-    print_table(measure(os.path.join(opt.bin, "tocsin"), size), measure(opt.alertmanager, size))
+
+    # Alertmanager runs first, because it is the more likely to saturate the machine.
+    programs = {"Alertmanager": opt.alertmanager, "tocsin": os.path.join(opt.bin, "tocsin")}
+    results = {}
+    while True:
+        try:
+            for name, binary in programs.items():
+                results[name] = measure(binary, size)
+            break
+        except Saturated:
+            print(f"{name} saturates this machine with {size.alerts:,} alerts.", flush=True)
+        size = size._replace(alerts=size.alerts // 2)
+        if size.alerts < QUICK.alerts:
+            raise SystemExit("the machine is too busy for this benchmark")
+        print(f"Measuring both programs with {size.alerts:,} alerts instead.\n", flush=True)
+    print_table(
+        results["tocsin"], results["Alertmanager"], f"Three replicas, {size.alerts:,} alerts"
+    )
 
 
-def print_table(own, upstream):
+def print_table(own, upstream, title="Three replicas"):
     """Prints two sets of figures, whose keys are a name and a unit or None."""
-    print("| Three replicas | tocsin | Alertmanager | Ratio |\n|---|--:|--:|--:|")
+    print(f"| {title} | tocsin | Alertmanager | Ratio |\n|---|--:|--:|--:|")
     for (name, unit), value in own.items():
         other = upstream[name, unit]
         cells = [f"{value:,}", f"{other:,}", ""]

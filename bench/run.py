@@ -9,12 +9,18 @@ import argparse
 import importlib
 import shutil
 
-COMPARED = ["alerting", "storm"]
+# The modules that each benchmark runs.
+BENCHMARKS = {
+    "alerting": ["alerting", "quiet"],
+    "storm": ["storm"],
+    "backtest": ["backtest"],
+    "all": ["alerting", "quiet", "storm"],
+}
 
 
 def main():
     parser = argparse.ArgumentParser()
-    parser.add_argument("name", choices=[*COMPARED, "backtest", "all"])
+    parser.add_argument("name", choices=BENCHMARKS)
     parser.add_argument("--bin", required=True)
     parser.add_argument("--quick", action="store_true")
     parser.add_argument(
@@ -35,7 +41,7 @@ def main():
         "--record", action="store_true", help="add the results to bench/capacity.csv (storm)"
     )
     opt = parser.parse_args()
-    for name in COMPARED if opt.name == "all" else [opt.name]:
+    for name in BENCHMARKS[opt.name]:
         importlib.import_module(name).run(opt)
 
 

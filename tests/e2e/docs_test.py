@@ -39,7 +39,7 @@ NOT_RUN = {
     "./dev test": "runs this test",
     "./dev test --all": "runs this test",
     "./dev bench production --prometheus=PATH --victoria-metrics=PATH --vmalert=PATH --combined": "takes ten minutes",
-    "./dev bench alerting --alertmanager=PATH": "takes seven minutes",
+    "./dev bench alerting --alertmanager=PATH": "takes eleven minutes",
     "./dev bench storm --alertmanager=PATH --alerts=100000": "takes nine minutes",
     "./dev bench production --aged --prometheus=PATH --combined": "takes about eight minutes",
     "./dev release": "builds everything twice more; release_test packs the build at hand",
