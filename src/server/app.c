@@ -44,6 +44,7 @@
 #include "server/supervisor/supervisor.h"
 
 #include <limits.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -242,6 +243,29 @@ static void drain_monitor(void *arg)
 static void free_monitor(void *arg)
 {
     self_monitor_free(((struct app *)arg)->monitor);
+}
+
+/* glibc returns only the top of a heap by itself, so it would keep most of what a burst took. */
+static void trim_heap(void *arg)
+{
+    (void)arg;
+    malloc_trim(0);
+}
+
+static bool begin_trimming(void *arg, struct err *err)
+{
+    enum { TRIM_INTERVAL_MS = 5000 };
+    struct app *app = arg;
+    (void)err;
+    app->trim_timer = (struct loop_timer){ .fire = trim_heap };
+    loop_timer_every(app->process.loop, &app->trim_timer, TRIM_INTERVAL_MS);
+    return true;
+}
+
+static void end_trimming(void *arg)
+{
+    struct app *app = arg;
+    loop_timer_stop(app->process.loop, &app->trim_timer);
 }
 
 /* ---- HTTP ---- */
@@ -691,7 +715,7 @@ int app_run_components(struct app *app, const struct component *components, size
 /* Runs the components that the configuration selects, and takes over the reference to config. */
 static int run(struct app *app, struct config *config)
 {
-    struct component components[6];
+    struct component components[7];
     size_t n = 0;
     components[n++] = (struct component){ app, app_start_reloads, .free = app_free_reloads };
     components[n++] = (struct component){ app, start_listeners, .free = app_free_listeners };
@@ -707,6 +731,8 @@ static int run(struct app *app, struct config *config)
                                               .stop = app_stop_prometheus };
     components[n++] = (struct component){ app, .serve = serve_monitor, .drain = drain_monitor,
                                           .free = free_monitor };
+    if (app->has_alerts)
+        components[n++] = (struct component){ app, .serve = begin_trimming, .drain = end_trimming };
     components[n++] = (struct component){ app, .serve = open_routes, .drain = app_close_routes };
 
     app_create_runtime(app, &(struct runtime_options){ .reload = { .load = app_load_for_reload,

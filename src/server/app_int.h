@@ -29,6 +29,7 @@ struct app {
     struct metric_desc build_info;
     _Atomic uint64_t memory_limit_bytes; /* The supervisor's thread also reads it. */
     struct memory_budget memory;
+    struct loop_timer trim_timer;
 
     const struct config
         *first_config;               /* The first configuration. It is valid only during startup. */
