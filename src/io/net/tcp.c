@@ -377,7 +377,7 @@ static enum tls_result read_some(struct tcp *conn, char *bytes, size_t size, siz
  * the loop. */
 static void read_all(struct tcp *conn)
 {
-    static _Thread_local char buffer[READ_BYTES];
+    char buffer[READ_BYTES];
     for (int i = 0;
          i < READS_PER_ITERATION && conn->state == TCP_OPEN && !conn->peer_ended && !conn->freed;
          i++) {
