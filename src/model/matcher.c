@@ -65,6 +65,12 @@ bool matcher_list_add(struct matcher_list *list, enum match_op op, struct str na
     struct matcher matcher;
     if (!init_budgeted(&matcher, op, name, value, list->budget, err))
         return false;
+
+    /* Most lists have one matcher, and each process keeps thousands with its configuration. */
+    if (list->capacity == 0) {
+        list->matchers.v = ARENA_NEW(list->arena, struct matcher);
+        list->capacity = 1;
+    }
     ARENA_RESERVE(list->arena, list->matchers.v, list->capacity, list->matchers.n + 1);
     list->matchers.v[list->matchers.n++] = matcher;
     return regex_spend(&list->effort, matcher.re, err);
