@@ -33,6 +33,7 @@ struct alert_budget {
     size_t charged_bytes, charges_count;
     size_t reserve_bytes;
     size_t flush_bytes, rendering_bytes; /* Parts of reserve_bytes. */
+    bool is_rendering_short;             /* The largest group needs more than rendering_bytes. */
     bool was_short;                      /* The last alert had to be ranked. */
     size_t by_name[COUNTERS], by_origin[COUNTERS];
 };
@@ -166,6 +167,7 @@ void alert_budget_reserve(struct alert_budget *budget, struct alert_reserve rese
     budget->reserve_bytes = bytes;
     budget->flush_bytes = reserve.flush_bytes;
     budget->rendering_bytes = rendering_bytes;
+    budget->is_rendering_short = rendering_bytes < reserve.largest_group_bytes;
 }
 
 size_t alert_budget_average_bytes(const struct alert_budget *budget)
@@ -197,7 +199,8 @@ static enum memory_class class_of(const struct alert_budget *budget, struct aler
 }
 
 /* Returns the size of an alert for the policy, as a multiple of the memory of all alerts. The
- * alerts with its name, those with its origin, and its neighbours in routing each count half. */
+ * alerts with its name, those with its origin, and its neighbours in routing each count a
+ * quarter. */
 static double resemblance(const struct alert_budget *budget, struct alert_charge charge,
                           struct alert_rank rank)
 {
@@ -210,7 +213,7 @@ static double resemblance(const struct alert_budget *budget, struct alert_charge
         (double)(rank.group_alerts + rank.route_groups) / (double)budget->charges_count;
     if (rank.kind == ALERT_RANK_UNKNOWN)
         routing = 1;
-    return (name + origin + routing) / 2;
+    return (name + origin + routing) / 4;
 }
 
 static bool admit(struct alert_budget *budget, enum memory_class class, uint64_t size_bytes,
@@ -229,13 +232,17 @@ static bool fits(struct alert_budget *budget, const struct alert_spec *spec,
      * than their charges, so those count only up to the memory that is allocated. */
     const struct memory_usage usage = usage_of(budget);
     const uint64_t allocated_bytes = usage.used_bytes - budget->reserve_bytes;
-    const uint64_t alerts_bytes =
-        min_u64(budget->charged_bytes, allocated_bytes) + budget->flush_bytes;
+    uint64_t alerts_bytes = min_u64(budget->charged_bytes, allocated_bytes) + budget->flush_bytes;
     const uint64_t own_bytes = OWN_SIZE_FACTOR * more_bytes;
 
+    /* A group that has outgrown its reserve must stop, even if its alerts have the highest
+     * class. */
+    if (budget->is_rendering_short)
+        alerts_bytes += 2 * budget->rendering_bytes;
+
     /* Ranking is costly, so try the worst case first: the lowest class, and an alert that resembles
-     * all others, for which resemblance() is 1.5. */
-    budget->was_short = memory_decide(MEMORY_MUTED_ALERTS, own_bytes + alerts_bytes / 2 * 3,
+     * all others, for which resemblance() is 0.75. */
+    budget->was_short = memory_decide(MEMORY_MUTED_ALERTS, own_bytes + alerts_bytes / 4 * 3,
                                       more_bytes, usage) != MEMORY_GRANT;
     if (!budget->was_short)
         return admit(budget, MEMORY_ALERTS, own_bytes, more_bytes);

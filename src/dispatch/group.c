@@ -237,6 +237,8 @@ static size_t integrations_count(const struct dispatch *dispatcher, const struct
 static size_t group_cost(const struct dispatch *dispatcher, const struct group *group)
 {
     size_t integrations = integrations_count(dispatcher, group);
+    if (integrations == 0)
+        return 0; /* Its flush ends at once. */
     return (1 + integrations) * (ALERT_GROUP_BYTES / 2 + 4 * group->identity->key.n);
 }
 

@@ -216,6 +216,21 @@ static void reserve_displaces_alerts_but_not_all(void **state)
     alert_store_free(store);
 }
 
+/* The reserve and the alerts take 70% and 10% of the limit, so they fit together. */
+static void reserve_that_fits_does_not_count_as_a_flood(void **state)
+{
+    (void)state;
+    const struct alert_reserve reserves[] = { { .log_bytes = BUDGET_BYTES / 100 * 70 },
+                                              { .largest_group_bytes = BUDGET_BYTES / 100 * 70 } };
+    for (size_t i = 0; i < ARRAY_LEN(reserves); i++) {
+        struct alert_store *store = store_new();
+        alert_store_reserve(store, reserves[i]);
+        for (int id = 0; used_bytes(store) < BUDGET_BYTES / 100 * 80; id++)
+            assert_true(admits(store, (struct test_alert){ .name = "Outage", .id = id }));
+        alert_store_free(store);
+    }
+}
+
 /* A tight budget makes its owner free resolved alerts promptly. */
 static void budget_is_tight_above_a_quarter_of_its_limit(void **state)
 {
@@ -338,6 +353,7 @@ int main(void)
         cmocka_unit_test(stored_alert_is_updated_when_budget_is_exhausted),
         cmocka_unit_test(charge_follows_size_and_ends_with_collection),
         cmocka_unit_test(reserve_displaces_alerts_but_not_all),
+        cmocka_unit_test(reserve_that_fits_does_not_count_as_a_flood),
         cmocka_unit_test(budget_is_tight_above_a_quarter_of_its_limit),
         cmocka_unit_test(size_change_of_up_to_an_eighth_keeps_the_charge),
         cmocka_unit_test(muted_alerts_and_large_groups_are_rejected_first),

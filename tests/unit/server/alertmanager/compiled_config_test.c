@@ -7,6 +7,7 @@
 
 #include "server/alertmanager/compiled_config.h"
 
+#include "alert/budget.h"
 #include "io/os/fs_posix.h"
 
 #include <stdlib.h>
@@ -50,6 +51,45 @@ static void only_receivers_that_a_route_uses_are_created(void **state)
     compiled_config_release(g);
 }
 
+#define SLACK(fields) "slack_configs: [{api_url: 'http://h/', " fields "}]"
+
+/* The expected values follow from the templates. PagerDuty's default details and the default email
+ * list whole alerts, and Slack's default message has only labels. */
+static void text_is_omitted_only_if_no_template_can_render_it(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *receiver;
+        unsigned omitted;
+    } cases[] = {
+        { SLACK(""), ALERT_TEXT_ALL },
+        { SLACK("text: '{{ .Alerts | len }} {{ .CommonAnnotations.a }}'"), ALERT_TEXT_ALL },
+        { SLACK("text: '{{ range .Alerts }}{{ .Annotations.a }}{{ end }}'"), ALERT_TEXT_URL },
+        { SLACK("text: '{{ range $a := .Alerts }}{{ $a.GeneratorURL }}{{ end }}'"),
+          ALERT_TEXT_ANNOTATIONS },
+        { SLACK("text: '{{ range .Alerts }}{{ . }}{{ end }}'"), 0 },
+        { SLACK("text: '{{ template \"__text_alert_list\" .Alerts }}'"), 0 },
+        { SLACK("fields: [{title: t, value: '{{ toJson .Alerts.Firing }}'}]"), 0 },
+        { "message_style: actionable, " SLACK(""), 0 },
+        { "webhook_configs: [{url: 'http://h/'}]", 0 },
+        { "pagerduty_configs: [{routing_key: k}]", 0 },
+        { "opsgenie_configs: [{api_key: k}]", 0 },
+        { "telegram_configs: [{bot_token: k, chat_id: 1}]", 0 },
+        { "mattermost_configs: [{webhook_url: 'http://h/'}]", 0 },
+        { "jira_configs: [{api_url: 'http://h/', project: p, issue_type: t}]", 0 },
+        { "email_configs: [{to: a@h, from: b@h, smarthost: 'h:25'}]", 0 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf text = { 0 };
+        buf_printf(&text, "route: {receiver: a}\nreceivers: [{name: a, %s}]", cases[i].receiver);
+        struct compiled_config *compiled = build(buf_view(&text), &(struct err){ 0 });
+        if (compiled->receivers.v[0].v[0].omitted_texts != cases[i].omitted)
+            fail_msg("wrong result for %s", cases[i].receiver);
+        compiled_config_release(compiled);
+        buf_deinit(&text);
+    }
+}
+
 static void notification_in_flight_keeps_its_configuration_alive(void **state)
 {
     (void)state;
@@ -83,6 +123,7 @@ static void a_bad_template_is_an_error_that_names_the_file(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(text_is_omitted_only_if_no_template_can_render_it),
         cmocka_unit_test(only_receivers_that_a_route_uses_are_created),
         cmocka_unit_test(notification_in_flight_keeps_its_configuration_alive),
         cmocka_unit_test(a_bad_template_is_an_error_that_names_the_file),
