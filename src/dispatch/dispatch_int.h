@@ -41,7 +41,7 @@ struct group {
     uint64_t id;    /* dispatch_group_id(); stable across restarts and reloads. */
     struct group_identity *identity;
     struct members members;
-    int64_t members_bytes;      /* The sum of their charges (alert/budget.h). */
+    int64_t members_bytes;      /* The memory for rendering them. */
     struct heap_entry by_size;  /* See struct group_memory. */
     size_t index;               /* Index in dispatch.groups. */
     struct notify_flush *flush; /* The flush in progress, or NULL. */
@@ -91,6 +91,7 @@ struct route_cache_entry {
         struct group **many;
     } u;
     uint32_t bytes;       /* What the alert adds to the members_bytes of its groups. */
+    uint32_t charged;     /* Its charge when `bytes` was computed. */
     uint32_t stamp;       /* The entry is stale unless this equals dispatch.stamp. */
     uint32_t groups : 31; /* Number of groups that are not NULL. */
     uint32_t is_many : 1;
@@ -150,7 +151,6 @@ struct due_groups {
 /* The state of view.c. */
 struct dispatch_views {
     struct dispatch_view *latest; /* Retained, or NULL. */
-    struct view_pool *pool;
     uint64_t built_count;
 };
 
@@ -215,8 +215,6 @@ struct dispatch {
     struct dispatch_stats stats;
     struct inhibit_stats inhibit_stats;
 };
-
-struct view_pool;
 
 /* The timer that a group had before a restart or reload. */
 struct restored_timer {
@@ -327,8 +325,8 @@ notify_progress_fn dispatch_derived_progress;
 
 /* ---- view.c ---- */
 
-struct view_pool *dispatch_view_pool_new(void);
-void dispatch_view_pool_release(struct view_pool *pool);
+/* Releases the latest view if the alerts, silences or groups have changed since it was built. */
+void dispatch_view_drop_outdated(struct dispatch *dispatcher);
 
 /* ---- history_events.c ---- */
 

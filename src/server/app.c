@@ -44,6 +44,7 @@
 #include "server/supervisor/supervisor.h"
 
 #include <limits.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -178,9 +179,7 @@ static bool start_supervisor(void *arg, struct err *err)
                                                 .process = &app->process,
                                                 .alerts = app->alerts,
                                                 .gossip_keys = prometheus_gossip_keys,
-                                                .memory_stop_bytes =
-                                                    memory_threshold_bytes(MEMORY_METRICS_PROCESS,
-                                                                           app->memory_limit_bytes),
+                                                .memory_limit_bytes = &app->memory_limit_bytes,
                                                 .started = report_ready,
                                                 .arg = app };
     if (!supervisor_start(&options, &app->supervisor, err))
@@ -252,6 +251,29 @@ static void drain_monitor(void *arg)
 static void free_monitor(void *arg)
 {
     self_monitor_free(((struct app *)arg)->monitor);
+}
+
+/* glibc returns only the top of a heap by itself, so it would keep most of what a burst took. */
+static void trim_heap(void *arg)
+{
+    (void)arg;
+    malloc_trim(0);
+}
+
+static bool begin_trimming(void *arg, struct err *err)
+{
+    enum { TRIM_INTERVAL_MS = 5000 };
+    struct app *app = arg;
+    (void)err;
+    app->trim_timer = (struct loop_timer){ .fire = trim_heap };
+    loop_timer_every(app->process.loop, &app->trim_timer, TRIM_INTERVAL_MS);
+    return true;
+}
+
+static void end_trimming(void *arg)
+{
+    struct app *app = arg;
+    loop_timer_stop(app->process.loop, &app->trim_timer);
 }
 
 /* ---- HTTP ---- */
@@ -649,6 +671,20 @@ static uint64_t usable_limit_bytes(const struct app *app)
     return max_u64(app->memory_limit_bytes, MEMORY_LIMIT_BYTES_MIN);
 }
 
+void app_update_memory_limit(struct app *app)
+{
+    const struct memory_limit limit = memory_limit_find(
+        app->process.fs, app->options.memory_limit_bytes, memory_physical_bytes());
+    if (limit.bytes == app->memory_limit_bytes)
+        return;
+
+    app->memory_limit_bytes = limit.bytes;
+    log_info("Using memory limit", LOG_INT("limit_bytes", limit.bytes),
+             LOG_CSTR("source", limit.source));
+    if (app->process.memory)
+        memory_set_limit(app->process.memory, usable_limit_bytes(app));
+}
+
 void app_create_runtime(struct app *app, const struct runtime_options *options)
 {
     app->runtime = runtime_new(options);
@@ -688,7 +724,7 @@ int app_run_components(struct app *app, const struct component *components, size
 /* Runs the components that the configuration selects, and takes over the reference to config. */
 static int run(struct app *app, struct config *config)
 {
-    struct component components[6];
+    struct component components[7];
     size_t n = 0;
     components[n++] = (struct component){ app, app_start_reloads, .free = app_free_reloads };
     components[n++] = (struct component){ app, start_listeners, .free = app_free_listeners };
@@ -704,6 +740,8 @@ static int run(struct app *app, struct config *config)
                                               .stop = app_stop_prometheus };
     components[n++] = (struct component){ app, .serve = serve_monitor, .drain = drain_monitor,
                                           .free = free_monitor };
+    if (app->has_alerts)
+        components[n++] = (struct component){ app, .serve = begin_trimming, .drain = end_trimming };
     components[n++] = (struct component){ app, .serve = open_routes, .drain = app_close_routes };
 
     app_create_runtime(app, &(struct runtime_options){ .reload = { .load = app_load_for_reload,
@@ -827,11 +865,7 @@ static bool prepare(struct app *app, const struct config *config, struct err *er
     if (zone.n > 0 && !str_eq(zone, STR("UTC")) && zones_get(STR("Local")) == zone_utc())
         log_warn("Failed to load the time zone in TZ, using UTC", LOG_STR("zone", zone));
 
-    const struct memory_limit limit = memory_limit_find(
-        app->process.fs, app->options.memory_limit_bytes, memory_physical_bytes());
-    app->memory_limit_bytes = limit.bytes;
-    log_info("Using memory limit", LOG_INT("limit_bytes", limit.bytes),
-             LOG_CSTR("source", limit.source));
+    app_update_memory_limit(app);
     if (app->has_alerts)
         set_alerts_budget(app);
 

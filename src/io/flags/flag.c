@@ -123,6 +123,17 @@ static int64_t saturate_to_i64(double value)
     return (int64_t)value;
 }
 
+/* Parses a size, which may also be a plain number of bytes, as Kubernetes's downward API writes it.
+ * A small number probably lacks its unit, and would delete all blocks if it were a retention
+ * size. */
+static bool parse_bytes(struct str text, int64_t *bytes, struct err *err)
+{
+    enum { PLAIN_BYTES_MIN = 1 << 20 };
+    if (num_parse_i64(text, 10, bytes) && *bytes >= PLAIN_BYTES_MIN)
+        return true;
+    return size_parse(text, bytes, err);
+}
+
 /* Parses the value by the flag's kind, and stores it in the flag's field. */
 static bool parse_value(struct command_line *line, const struct flag *flag, struct str value,
                         struct err *err)
@@ -154,7 +165,7 @@ static bool parse_value(struct command_line *line, const struct flag *flag, stru
     case FLAG_PROM_DURATION:
         return duration_parse(value, field, err);
     case FLAG_BYTES:
-        return size_parse(value, field, err);
+        return parse_bytes(value, field, err);
     case FLAG_HEADING:
         break;
     }
@@ -523,19 +534,23 @@ bool command_line_expand(struct arena *arena, int *argc, char ***argv, struct er
     return true;
 }
 
+struct str command_line_variable_name(const struct command_line *line, const struct flag *flag)
+{
+    struct buf name = { 0 };
+    buf_c(&name, line->variable_prefix);
+    for (const char *c = flag->name; *c; c++)
+        buf_byte(&name, *c == '.' || *c == '-' ? '_' : ascii_upper(*c));
+    return arena_str_take(line->arena, &name);
+}
+
 /* Returns the name of the flag's environment variable if that is set, and otherwise NULL. */
 static const char *find_variable(const struct command_line *line, const struct flag *flag)
 {
     if (!line->variable_prefix)
         return NULL;
 
-    struct buf name = { 0 };
-    buf_c(&name, line->variable_prefix);
-    for (const char *c = flag->name; *c; c++)
-        buf_byte(&name, *c == '.' || *c == '-' ? '_' : ascii_upper(*c));
-    const char *found = getenv(name.p) ? arena_cstr(line->arena, buf_view(&name)) : NULL;
-    buf_deinit(&name);
-    return found;
+    const char *name = command_line_variable_name(line, flag).p;
+    return getenv(name) ? name : NULL;
 }
 
 static bool set_from_variable(struct command_line *line, const struct flag *flag,
