@@ -34,10 +34,10 @@
 #include "alert/store.h"
 #include "base/refcount.h"
 #include "dispatch/heartbeat_config.h"
-#include "dispatch/nflog/nflog.h"
 #include "dispatch/notify/pipeline.h"
 #include "dispatch/outcomes.h"
 #include "dispatch/route.h"
+#include "nflog/nflog.h"
 #include "silence/silence.h"
 
 #include <stdatomic.h>

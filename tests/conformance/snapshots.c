@@ -1,8 +1,8 @@
 /* Checks snapshot files that a real Alertmanager wrote (alertmanager/snapshots). Each must load,
  * match its recorded decoding, and be written back byte for byte. */
-#include "dispatch/nflog/nflog.h"
 #include "lib/cases.h"
 #include "lib/silences_file.h"
+#include "nflog/nflog.h"
 #include "silence/silence.h"
 
 #include "base/num.h"

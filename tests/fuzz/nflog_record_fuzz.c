@@ -1,7 +1,7 @@
 /* Fuzzes notification log entries from a peer or a file. An accepted entry must be queryable and be
  * written back unchanged. */
-#include "dispatch/nflog/nflog.h"
 #include "lib/replicated_state.h"
+#include "nflog/nflog.h"
 
 #include <stdlib.h>
 

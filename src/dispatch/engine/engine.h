@@ -32,8 +32,8 @@
 #include "dispatch/engine/journal/journal.h"
 #include "dispatch/engine/lock.h"
 #include "dispatch/engine/volume.h"
-#include "dispatch/nflog/nflog.h"
 #include "model/replica.h"
+#include "nflog/nflog.h"
 #include "silence/silence.h"
 
 #include <stdbool.h>

@@ -9,8 +9,8 @@
 #include "base/clock.h"
 #include "base/refcount.h"
 #include "base/str.h"
-#include "dispatch/nflog/nflog.h"
 #include "model/labels.h"
+#include "nflog/nflog.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>

@@ -24,12 +24,12 @@
 #include "base/metric.h"
 #include "base/refcount.h"
 #include "base/rng.h"
-#include "dispatch/nflog/nflog.h"
 #include "dispatch/notify/events.h"
 #include "dispatch/notify/notification.h"
 #include "dispatch/notify/receiver.h"
 #include "dispatch/notify/sender_status.h"
 #include "model/timeinterval.h"
+#include "nflog/nflog.h"
 #include "silence/silence.h"
 
 #include <stdatomic.h>

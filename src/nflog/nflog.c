@@ -12,7 +12,7 @@
  *   notification was sent later. If such a record replaces a different notification of this
  *   replica, the receiver may have got either one last. The entry then suppresses nothing on this
  *   replica. */
-#include "dispatch/nflog/nflog.h"
+#include "nflog/nflog.h"
 
 #include "base/dropped.h"
 #include "base/map.h"

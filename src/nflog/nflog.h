@@ -5,8 +5,8 @@
  * preserved. Times are wall clock times with nanosecond precision. The log must be used on the
  * alert thread. It corresponds to Alertmanager's nflog package; formats/snapshots.md describes
  * the records. */
-#ifndef TOCSIN_DISPATCH_NFLOG_NFLOG_H
-#define TOCSIN_DISPATCH_NFLOG_NFLOG_H
+#ifndef TOCSIN_NFLOG_NFLOG_H
+#define TOCSIN_NFLOG_NFLOG_H
 
 #include "base/arena.h"
 #include "base/buf.h"

@@ -5,11 +5,11 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "dispatch/nflog/nflog.h"
 #include "lib/assert_values.h"
 #include "lib/metrics_seen.h"
 #include "lib/replicated_state.h"
 #include "lib/snapshot_text.h"
+#include "nflog/nflog.h"
 
 enum { REPEAT_INTERVAL_S = 3600, RETENTION_S = 120 * 3600 };
 
