@@ -127,19 +127,19 @@ FAULTS = [
     ),
     (
         "restore: silences in the journal are skipped",
-        "dispatch/engine/restore.c",
+        "engine/restore.c",
         "case JOURNAL_SILENCE:",
         "case JOURNAL_SILENCE: return true;",
     ),
     (
         "restore: log entries in the journal are skipped",
-        "dispatch/engine/restore.c",
+        "engine/restore.c",
         "case JOURNAL_NFLOG:",
         "case JOURNAL_NFLOG: return true;",
     ),
     (
         "restore: alerts in the journal are skipped",
-        "dispatch/engine/restore.c",
+        "engine/restore.c",
         "case JOURNAL_SOURCES:",
         "case JOURNAL_SOURCES: return true;",
     ),

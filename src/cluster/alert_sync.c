@@ -26,8 +26,8 @@
 #include "base/dropped.h"
 #include "base/mem.h"
 #include "base/minmax.h"
-#include "dispatch/engine/alert_digest.h"
-#include "dispatch/engine/engine.h"
+#include "engine/alert_digest.h"
+#include "engine/engine.h"
 
 enum {
     VERSION = 3,

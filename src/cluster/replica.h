@@ -33,7 +33,7 @@
 #define TOCSIN_CLUSTER_REPLICA_H
 
 #include "cluster/alert_sync.h"
-#include "dispatch/engine/engine.h"
+#include "engine/engine.h"
 #include "gossip/node.h"
 
 struct replica;

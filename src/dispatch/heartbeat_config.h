@@ -1,5 +1,5 @@
 /* An entry of the `heartbeats` section. It is immutable after decoding and lives in the
- * configuration's arena. dispatch/engine/heartbeats.c implements the behaviour. */
+ * configuration's arena. engine/heartbeats.c implements the behaviour. */
 #ifndef TOCSIN_DISPATCH_HEARTBEAT_CONFIG_H
 #define TOCSIN_DISPATCH_HEARTBEAT_CONFIG_H
 

@@ -1,7 +1,7 @@
 /* Fuzzes alert synchronization messages on a replica with one peer and a few alerts. The first byte
  * of each message selects its type. */
 #include "cluster/alert_sync.h"
-#include "dispatch/engine/engine.h"
+#include "engine/engine.h"
 
 #include <stdlib.h>
 

@@ -5,7 +5,7 @@
  * follow the frames. The last two bytes select a byte to modify. */
 #include "base/bytes.h"
 #include "base/wire/crc.h"
-#include "dispatch/engine/journal/journal.h"
+#include "engine/journal/journal.h"
 #include "lib/memfs.h"
 
 #include <stddef.h>

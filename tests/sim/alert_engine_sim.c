@@ -17,7 +17,7 @@
  * The seed determines the whole run. The program prints it and, on failure, how to replay it. */
 #include "base/mem.h"
 #include "base/num.h"
-#include "dispatch/engine/engine.h"
+#include "engine/engine.h"
 #include "lib/alert_fixture.h"
 #include "lib/memfs.h"
 

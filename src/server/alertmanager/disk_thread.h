@@ -1,4 +1,4 @@
-/* The disk thread performs the alert engine's jobs (dispatch/engine/engine.h). A stalled disk
+/* The disk thread performs the alert engine's jobs (engine/engine.h). A stalled disk
  * therefore delays acknowledgements, but never a probe, a flush or a notification.
  *
  * Jobs run in the order in which they were posted, except that other jobs may run between the parts
@@ -8,7 +8,7 @@
 #define TOCSIN_SERVER_ALERTMANAGER_DISK_THREAD_H
 
 #include "base/err.h"
-#include "dispatch/engine/engine.h"
+#include "engine/engine.h"
 #include "io/os/loop.h"
 #include "io/os/mailbox.h"
 

@@ -12,8 +12,8 @@
 #include "alert/history/history.h"
 #include "base/err.h"
 #include "base/fs.h"
-#include "dispatch/engine/engine.h"
 #include "dispatch/notify/pipeline.h"
+#include "engine/engine.h"
 #include "io/os/loop.h"
 
 #define HISTORY_DELAY_MS 200

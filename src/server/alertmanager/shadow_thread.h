@@ -5,7 +5,7 @@
 #define TOCSIN_SERVER_ALERTMANAGER_SHADOW_THREAD_H
 
 #include "base/json/writer.h"
-#include "dispatch/engine/engine.h"
+#include "engine/engine.h"
 #include "server/alertmanager/alert_thread.h"
 
 /* Returns a thread that is not running yet, but already accepts shadow_thread_observe(). */

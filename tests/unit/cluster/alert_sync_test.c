@@ -11,8 +11,8 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "cluster/alert_sync.h"
-#include "dispatch/engine/alert_digest.h"
-#include "dispatch/engine/engine.h"
+#include "engine/alert_digest.h"
+#include "engine/engine.h"
 #include "lib/metrics_seen.h"
 
 #include <stdio.h>

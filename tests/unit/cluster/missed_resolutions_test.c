@@ -1,7 +1,7 @@
 /* Tests how anti-entropy carries resolutions between two complete alert engines, with their
  * dispatchers and garbage collection. The rules are those of internals/alert-status.md.
  * alert_sync_test.c tests the protocol itself. */
-#include "unit/dispatch/engine/engine_fixture.h"
+#include "unit/engine/engine_fixture.h"
 
 #include "cluster/alert_sync.h"
 

@@ -6,7 +6,7 @@
 #ifndef TOCSIN_TESTS_UNIT_CLUSTER_REPLICA_FIXTURE_H
 #define TOCSIN_TESTS_UNIT_CLUSTER_REPLICA_FIXTURE_H
 
-#include "unit/dispatch/engine/engine_fixture.h"
+#include "unit/engine/engine_fixture.h"
 
 #include "cluster/peer_status.h"
 #include "cluster/replica.h"
