@@ -67,7 +67,7 @@ FAULTS = [
     ),
     (
         "copies: a stale alert is notified",
-        "dispatch/notify/stages.c",
+        "notify/stages.c",
         "if (notify_is_absent(delivery, i)) return ALERT_STALE;",
         "if (notify_is_absent(delivery, i)) return ALERT_FIRING;",
     ),
@@ -91,7 +91,7 @@ FAULTS = [
     ),
     (
         "copies: a resolution from before a restart is never sent",
-        "dispatch/notify/stages.c",
+        "notify/stages.c",
         "ALERT_END_ORIGINAL || may_be_open(entry, alert)",
         "ALERT_END_ORIGINAL",
     ),
@@ -151,13 +151,13 @@ FAULTS = [
     ),
     (
         "deduplication: a partial resolution is not sent",
-        "dispatch/notify/dedup.c",
+        "notify/dedup.c",
         "input->send_resolved && !resolved_logged",
         "false",
     ),
     (
         "deduplication: acknowledged alerts are repeated",
-        "dispatch/notify/stages.c",
+        "notify/stages.c",
         "if (!all_acknowledged(call, delivery))",
         "if (true)",
     ),
@@ -187,7 +187,7 @@ FAULTS = [
     ),
     (
         "escalation: steps start again without the primary receiver",
-        "dispatch/notify/stages.c",
+        "notify/stages.c",
         "flush->select || !state->steps.closed_at",
         "flush->select || !state->postponed_step",
     ),
@@ -211,25 +211,25 @@ FAULTS = [
     ),
     (
         "sender order: an unresponsive peer is not skipped",
-        "dispatch/notify/turn.c",
+        "notify/turn.c",
         "state != SENDER_PEER_READY ||",
         "state == SENDER_PEER_NOT_READY ||",
     ),
     (
         "sender order: a single lost status makes a peer unresponsive",
-        "dispatch/notify/turn.c",
+        "notify/turn.c",
         "peer->missed >= STATUSES_PER_TIMEOUT",
         "peer->missed >= 2",
     ),
     (
         "sender order: attempts overlap",
-        "dispatch/notify/turn.c",
+        "notify/turn.c",
         "if (turn->busy_peers || notify_concurrent_attempt(delivery))",
         "if (false)",
     ),
     (
         "sender order: retries do not take turns",
-        "dispatch/notify/turn.c",
+        "notify/turn.c",
         "if (reports.any_ready && (turn->has_failed ||",
         "if (false && (turn->has_failed ||",
     ),

@@ -148,7 +148,7 @@ struct api {
     void *fetch_arg;
 
     /* Runs an attempt as a test, takes over its references and completes the report
-     * (dispatch/notify/test_report.h). It is called with backend.arg, from the callback of an
+     * (notify/test_report.h). It is called with backend.arg, from the callback of an
      * API_ALERTS operation. */
     void (*send_test)(void *arg, const struct notify_attempt *attempt, struct test_report *report);
     atomic_uint tests_running;

@@ -30,11 +30,11 @@
 #include "config/tracing_config.h"
 #include "config/variables.h"
 #include "dispatch/heartbeat_config.h"
-#include "dispatch/notify/receivers_config.h"
 #include "dispatch/route_config.h"
 #include "model/interval_config.h"
 #include "model/labels.h"
 #include "model/matcher.h"
+#include "notify/receivers_config.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>

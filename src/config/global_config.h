@@ -4,8 +4,8 @@
 #define TOCSIN_CONFIG_GLOBAL_CONFIG_H
 
 #include "base/yaml/bind.h"
-#include "dispatch/notify/receivers_config.h"
 #include "model/labels.h"
+#include "notify/receivers_config.h"
 #include "scrape/scrape_config.h"
 
 /* Each entry defines one key: the member's type and name, its binding kind (base/yaml/bind.h) and

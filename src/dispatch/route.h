@@ -10,9 +10,9 @@
 #include "base/arena.h"
 #include "base/err.h"
 #include "base/str.h"
-#include "dispatch/notify/pipeline.h"
 #include "model/labels.h"
 #include "model/matcher.h"
+#include "notify/pipeline.h"
 
 #include <stdbool.h>
 #include <stddef.h>

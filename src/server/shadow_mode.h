@@ -1,7 +1,7 @@
 /* Decides what a shadow may not do (internals/shadow.md). Every output is removed from the
  * flags and the configuration before a component sees them, so the code that could send is never
  * set up. A new kind of output must be added here. Only the receivers remain, because a shadow
- * renders their notifications; `render_only` in dispatch/notify/notify_io.h keeps them from
+ * renders their notifications; `render_only` in notify/notify_io.h keeps them from
  * starting a request.
  *
  * The functions change nothing for a server that is not a shadow. They may be called on any thread,

@@ -6,11 +6,11 @@
  * former, the differences documented with the recordings are allowed: new JSON members and
  * PagerDuty details. */
 #include "base/url/url.h"
-#include "dispatch/notify/default_templates.h"
-#include "dispatch/notify/receivers_config.h"
-#include "dispatch/notify/send.h"
 #include "io/smtp/smtp.h"
 #include "lib/cases.h"
+#include "notify/default_templates.h"
+#include "notify/receivers_config.h"
+#include "notify/send.h"
 
 #define GROUP_KEY    "{}/{alertname=~\".+\"}:{alertname=\"HighCPU\"}"
 #define LABELS_MAX   64

@@ -1,11 +1,11 @@
 /* Compares template output with that of Alertmanager's engine. Error messages are not compared. For
  * the HTML email template, only the visible content is compared. */
-#include "dispatch/notify/default_templates.h"
-#include "dispatch/notify/render_data.h"
 #include "io/os/fs_posix.h"
 #include "lib/cases.h"
 #include "lib/page.h"
 #include "model/timezone.h"
+#include "notify/default_templates.h"
+#include "notify/render_data.h"
 
 #include <stdlib.h>
 

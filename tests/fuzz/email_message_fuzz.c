@@ -1,6 +1,6 @@
 /* Fuzzes email address lists, headers and bodies. An accepted address must be usable in an SMTP
  * command. Encoded headers and bodies must consist of complete lines of printable ASCII. */
-#include "dispatch/notify/receivers/email_message.h"
+#include "notify/receivers/email_message.h"
 
 #include <stdint.h>
 #include <string.h>

@@ -2,10 +2,10 @@
  * the source of AWS credentials. Each response is two bytes for the status and content type,
  * followed by a body up to the next zero byte. The last response repeats until the attempt ends. */
 #include "base/log.h"
-#include "dispatch/notify/default_templates.h"
-#include "dispatch/notify/receivers_config.h"
-#include "dispatch/notify/send.h"
 #include "lib/send_files.h"
+#include "notify/default_templates.h"
+#include "notify/receivers_config.h"
+#include "notify/send.h"
 
 #include <stdint.h>
 

@@ -1,7 +1,7 @@
 /* Masks a secret, which is the first line of the input, in a response that consists of the rest and
  * a quotation of the secret. The secret must not be readable afterwards. */
-#include "dispatch/notify/test_report.h"
 #include "io/http/secret_fragments.h"
+#include "notify/test_report.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

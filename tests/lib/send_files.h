@@ -2,7 +2,7 @@
 #ifndef TOCSIN_TESTS_LIB_SEND_FILES_H
 #define TOCSIN_TESTS_LIB_SEND_FILES_H
 
-#include "dispatch/notify/send.h"
+#include "notify/send.h"
 
 /* Fills at->files through at->env->read_file. Call it before the first step. */
 static inline void send_files_load(struct send_attempt *at)

@@ -6,8 +6,8 @@
 #include "base/arena.h"
 #include "base/err.h"
 #include "dispatch/dispatch.h"
-#include "dispatch/notify/test_report.h"
 #include "model/labels.h"
+#include "notify/test_report.h"
 
 #define TEST_REQUEST_BYTES_MAX (64 * 1024)
 

@@ -8,12 +8,12 @@
 #include "config/delivery_hash.h"
 #include "config/lint.h"
 #include "config/template_files.h"
-#include "dispatch/notify/default_templates.h"
-#include "dispatch/notify/omitted_texts.h"
 #include "io/net/tls.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
+#include "notify/default_templates.h"
+#include "notify/omitted_texts.h"
 
 #define SECRET_FILE_BYTES_MAX (1024 * 1024)
 #define ROLLBACK_FINDINGS_MAX 20 /* Further ones are not logged. */

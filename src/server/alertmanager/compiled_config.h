@@ -13,8 +13,8 @@
 #include "base/fs.h"
 #include "config/config.h"
 #include "dispatch/dispatch.h"
-#include "dispatch/notify/pipeline.h"
 #include "model/template/template.h"
+#include "notify/pipeline.h"
 #include "server/sender/protocol.h"
 
 struct compiled_config {

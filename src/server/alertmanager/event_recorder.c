@@ -9,11 +9,11 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/version.h"
-#include "dispatch/notify/events.h"
 #include "io/http_client/http_client.h"
 #include "io/kafka/kafka_producer.h"
 #include "io/os/loop_thread.h"
 #include "io/os/mailbox.h"
+#include "notify/events.h"
 #include "server/alertmanager/event_protobuf.h"
 
 #include <stdio.h>

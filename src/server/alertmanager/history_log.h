@@ -12,9 +12,9 @@
 #include "alert/history/history.h"
 #include "base/err.h"
 #include "base/fs.h"
-#include "dispatch/notify/pipeline.h"
 #include "engine/engine.h"
 #include "io/os/loop.h"
+#include "notify/pipeline.h"
 
 #define HISTORY_DELAY_MS 200
 

@@ -3,8 +3,8 @@
 #include "server/alertmanager/send_thread.h"
 
 #include "base/mem.h"
-#include "dispatch/notify/test_report.h"
 #include "io/os/loop_thread.h"
+#include "notify/test_report.h"
 #include "server/alertmanager/alert_thread.h"
 #include "server/alertmanager/compiled_config.h"
 

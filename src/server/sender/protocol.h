@@ -8,8 +8,8 @@
 #define TOCSIN_SERVER_SENDER_PROTOCOL_H
 
 #include "base/map.h"
-#include "dispatch/notify/pipeline.h"
-#include "dispatch/notify/test_report.h"
+#include "notify/pipeline.h"
+#include "notify/test_report.h"
 #include "server/sender/scheduler.h"
 
 /* The largest messages to and from a sender. */

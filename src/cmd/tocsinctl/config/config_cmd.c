@@ -6,13 +6,13 @@
 
 #include "config/extensions.h"
 #include "config/template_files.h"
-#include "dispatch/notify/default_templates.h"
 #include "dispatch/route.h"
 #include "dispatch/route_print.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
 #include "model/template/template.h"
+#include "notify/default_templates.h"
 
 #include <stdio.h>
 #include <unistd.h>

@@ -4,9 +4,9 @@
 
 #include "api/alertmanager/test_notification.h"
 #include "base/version.h"
-#include "dispatch/notify/notify_io.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
+#include "notify/notify_io.h"
 #include "server/alertmanager/compiled_config.h"
 
 #include <limits.h>

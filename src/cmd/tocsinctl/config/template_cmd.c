@@ -3,12 +3,12 @@
 #include "cmd/tocsinctl/commands_int.h"
 
 #include "config/template_files.h"
-#include "dispatch/notify/default_templates.h"
-#include "dispatch/notify/render_data.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
 #include "model/template/template.h"
+#include "notify/default_templates.h"
+#include "notify/render_data.h"
 
 struct render_flags {
     struct str_list globs;

@@ -1,0 +1,67 @@
+/* Implements reference counting of notifications and the texts of notification reasons. */
+#include "notify/notification.h"
+
+#include "base/crypto/hash.h"
+#include "base/mem.h"
+
+/* The first arena block is small because most notifications have one or two alerts and 20,000 may
+ * be queued at once. */
+static const size_t FIRST_BLOCK_BYTES = 208;
+
+struct str notify_reason_text(enum notify_reason r)
+{
+    static const struct str texts[] = {
+        [NOTIFY_REASON_NONE] = STR_INIT(""),
+        [NOTIFY_REASON_FIRST] = STR_INIT("first notification"),
+        [NOTIFY_REASON_NEW_ALERTS] = STR_INIT("new alerts added"),
+        [NOTIFY_REASON_ALL_RESOLVED] = STR_INIT("all alerts resolved"),
+        [NOTIFY_REASON_SOME_RESOLVED] = STR_INIT("some alerts resolved"),
+        [NOTIFY_REASON_REPEAT] = STR_INIT("repeat interval elapsed"),
+        [NOTIFY_REASON_UNKNOWN] = STR_INIT("unknown"),
+    };
+    return texts[r];
+}
+
+struct notification_origin notification_origin_copy(struct arena *arena,
+                                                    struct notification_origin origin)
+{
+    if (origin.escalated_from.n > 0)
+        origin.escalated_from = arena_str(arena, origin.escalated_from);
+    if (origin.failed_receiver.n > 0)
+        origin.failed_receiver = arena_str(arena, origin.failed_receiver);
+    return origin;
+}
+
+uint64_t notification_group_id(struct str group_key, struct str receiver)
+{
+    return hash_xxh64(group_key) ^ hash_xxh64(receiver);
+}
+
+struct notification *notification_new(void)
+{
+    struct notification *notification = MEM_NEW(struct notification);
+    refcount_init(&notification->refs);
+    arena_init(&notification->arena, ARENA_NO_LIMIT);
+    notification->arena.block_bytes = FIRST_BLOCK_BYTES;
+    return notification;
+}
+
+struct notification *notification_retain(struct notification *notification)
+{
+    refcount_retain(&notification->refs);
+    return notification;
+}
+
+void notification_release(struct notification *notification)
+{
+    if (!notification)
+        return;
+
+    if (!refcount_release(&notification->refs))
+        return;
+
+    for (size_t i = 0; i < notification->alerts_count; i++)
+        alert_release(notification->alerts[i].alert);
+    arena_deinit(&notification->arena);
+    mem_free(notification);
+}

@@ -1,0 +1,93 @@
+/* A notification is an immutable, reference-counted snapshot of a group at one flush, for one
+ * integration. The pipeline builds it on the alert thread, and the sender renders and sends
+ * it. It corresponds to Alertmanager's notification context and template.Data. */
+#ifndef TOCSIN_NOTIFY_NOTIFICATION_H
+#define TOCSIN_NOTIFY_NOTIFICATION_H
+
+#include "alert/alert.h"
+#include "base/arena.h"
+#include "base/clock.h"
+#include "base/refcount.h"
+#include "base/str.h"
+#include "model/labels.h"
+#include "nflog/nflog.h"
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stddef.h>
+
+/* The result of deduplication (notify_decide()). Receivers see it as notification_reason. */
+enum notify_reason {
+    NOTIFY_REASON_NONE, /* No notification is needed. */
+    NOTIFY_REASON_FIRST,
+    NOTIFY_REASON_NEW_ALERTS,
+    NOTIFY_REASON_ALL_RESOLVED,
+    NOTIFY_REASON_SOME_RESOLVED,
+    NOTIFY_REASON_REPEAT,
+    NOTIFY_REASON_UNKNOWN,
+};
+
+/* Returns the static text for r, for example "first notification". */
+struct str notify_reason_text(enum notify_reason r);
+
+/* Returns the ID by which links and the web UI name a group. It includes the receiver because
+ * sibling routes with equal matchers have equal group keys. */
+uint64_t notification_group_id(struct str group_key, struct str receiver);
+
+struct notification_alert {
+    const struct alert *alert; /* The notification holds a reference. */
+    struct wire_time ends_at;  /* Used only if the alert is resolved. */
+    bool resolved;             /* State at the time of the flush. */
+
+    /* The alert has joined the group or resolved since the previous notification. It is false in
+     * the first and the last notification of a group, where that applies to all alerts. */
+    bool is_change;
+};
+
+/* Describes a failed attempt to the readers of a fallback. Both strings are static, or both are
+ * NULL. The error itself is left out, because it can quote a response that they should not see. */
+struct notification_failure {
+    const char *integration, *cause;
+};
+
+/* Why a receiver other than that of the route is notified. The fallback of an escalation step has
+ * both parts, and an ordinary notification has a zeroed struct. */
+struct notification_origin {
+    uint32_t step; /* The number of the escalation step from 1, or 0. */
+    int64_t step_after_ms;
+    struct str escalated_from; /* The receiver of the route. */
+
+    struct str failed_receiver;          /* Empty unless this is a fallback. */
+    struct notification_failure failure; /* The latest that this replica has seen, if any. */
+};
+
+/* Returns a copy of origin whose receiver names are allocated in the arena. */
+struct notification_origin notification_origin_copy(struct arena *arena,
+                                                    struct notification_origin origin);
+
+struct notification {
+    struct refcount refs;
+    struct arena arena;  /* Owns all strings and arrays below. */
+    struct str receiver; /* Receiver name, without regex escaping. */
+    struct str group_key;
+    struct labels group_labels;
+    struct labels route_labels;              /* Templates, which the sender renders. */
+    const struct notification_alert *alerts; /* In the order of the flush. */
+    size_t alerts_count;
+    enum notify_reason reason;
+    struct notification_origin origin;
+    struct str external_url;
+    struct wire_time now;           /* Scheduled time of the flush. */
+    const struct nflog_value *data; /* Receiver data of the log entry; may be empty. */
+    size_t data_count;
+};
+
+/* Returns an empty notification with one reference. The caller fills it in before sharing it. */
+struct notification *notification_new(void);
+struct notification *notification_retain(struct notification *notification);
+
+/* Drops a reference, on any thread. The last one releases the alerts and frees the arena.
+ * notification may be NULL. */
+void notification_release(struct notification *notification);
+
+#endif

@@ -1,0 +1,830 @@
+/* Runs notification attempts. An attempt calls its integration's step() and performs the resulting
+ * requests until step() returns a final outcome. All its memory is in one arena.
+ *
+ *   begin -> read files -> step() -> call -> step(response) -> ... -> DONE | RETRY | FAIL
+ *   cancellation or deadline -> RETRY, with "context canceled" or the error of the call
+ *
+ * The HTTP client reserves connection slots for each integration. An email is rendered, and
+ * reported as started, when it gets an SMTP session.
+ *
+ * Route labels are rendered once per attempt, before the first step. Renderers are cached per
+ * template set, so that templates are compiled once; the least recently used renderer is evicted.
+ *
+ * An attempt makes at most STEPS_MAX requests. Its memory is bounded by the size of the
+ * notification, SEND_TEXT_BYTES_MAX of rendered text, and the limit for each response. */
+#include "notify/notify_io.h"
+
+#include "base/log.h"
+#include "base/map.h"
+#include "base/mem.h"
+#include "base/metric_global.h"
+#include "base/minmax.h"
+#include "base/stopwatch.h"
+#include "base/url/url.h"
+#include "io/http/retry_after.h"
+#include "io/http/secret_fragments.h"
+#include "io/http_client/http_client.h"
+#include "io/net/dns.h"
+#include "io/os/clock_io.h"
+#include "io/os/file_set.h"
+#include "io/smtp_client/smtp_client.h"
+#include "notify/render_data.h"
+#include "notify/send.h"
+#include "notify/test_report.h"
+
+#include <time.h>
+
+#define STEPS_MAX     64
+#define RENDERERS_MAX 8
+
+/* Minimum time to wait for the response to a request that is sent just before the deadline. Without
+ * the response, the next flush would send a duplicate. */
+#define RESPONSE_GRACE_MS 1000
+
+static struct metric_vec *template_errors;
+METRIC_GLOBAL(COUNTER, template_errors, "tocsin_notification_template_errors_total",
+              "Number of notification attempts in which a template failed to render.",
+              .vec_labels = "integration");
+
+static struct counter style_rejections;
+METRIC_GLOBAL(COUNTER, style_rejections, "tocsin_notification_style_rejections_total",
+              "Number of notifications that failed in the actionable style and were then delivered "
+              "in Alertmanager's.");
+
+/* The state of an attempt, allocated in its arena. */
+struct attempt_state {
+    struct send_attempt send;
+    struct file_set *files; /* Set while the attempt waits for its files. */
+    struct send_request request;
+    struct http_call http;
+    struct smtp_call smtp;
+    struct smtp_job smtp_job; /* The job of the request, with render_email() as its callback. */
+    int64_t step_began_us;    /* On the CPU clock of the thread. */
+    uint32_t requests;
+    bool uses_request_timeout; /* The request's timeout_ms ends before the deadline. */
+    bool in_call;
+    bool may_have_arrived;  /* A request was sent, and the receiver has not refused it. */
+    bool withdrawn;         /* No further request may follow the one that was sent. */
+    struct str style_error; /* Why the actionable message failed, if the default one replaced it. */
+};
+
+/* An attempt, until its result is reported. */
+struct active_attempt {
+    struct notify_io *io;
+    struct notify_attempt spec;
+    struct arena arena;
+    struct stopwatch watch;
+    struct attempt_state *state;
+    struct test_report *report;                             /* Set only for a test notification. */
+    void (*handle_request)(struct active_attempt *attempt); /* Takes each request of step(). */
+    struct active_attempt *next_spare;
+};
+
+struct cached_renderer {
+    const struct template_set *set;
+    struct template_renderer *renderer;
+    uint64_t used;
+};
+
+#define SPARES_MAX 32
+
+struct notify_io {
+    struct loop *loop;
+    struct notify_io_options options;
+    struct http_client *http;
+    struct dns *dns;
+    struct smtp_client *smtp;
+    struct map64 running; /* Indexed by attempt ID. */
+
+    /* Free list of attempts, which keep the first block of their arena. */
+    struct active_attempt *spares;
+    size_t spares_count;
+    struct cached_renderer renderers[RENDERERS_MAX];
+    uint64_t clock; /* Counts the uses of renderers, to find the least recently used one. */
+    struct send_cache *cache;
+};
+
+static void step_attempt(struct active_attempt *attempt, const struct send_response *response);
+
+/* Returns the cached renderer for env's templates, replacing the least recently used one on a miss.
+ */
+static struct template_renderer *renderer_for(struct notify_io *io, const struct receiver_env *env)
+{
+    struct cached_renderer *oldest = &io->renderers[0];
+    for (size_t i = 0; i < RENDERERS_MAX; i++) {
+        struct cached_renderer *cached = &io->renderers[i];
+        if (cached->renderer && cached->set == env->templates) {
+            cached->used = ++io->clock;
+            return cached->renderer;
+        }
+        if (cached->used < oldest->used)
+            oldest = cached;
+    }
+
+    if (oldest->renderer)
+        template_renderer_free(oldest->renderer);
+    *oldest = (struct cached_renderer){ env->templates, template_renderer_new(env->templates),
+                                        ++io->clock };
+    return oldest->renderer;
+}
+
+static struct active_attempt *attempt_new(struct notify_io *io, const struct notify_attempt *spec)
+{
+    struct active_attempt *attempt = io->spares;
+    if (attempt) {
+        io->spares = attempt->next_spare;
+        io->spares_count--;
+        attempt->next_spare = NULL;
+    } else {
+        attempt = MEM_NEW(struct active_attempt);
+        arena_init(&attempt->arena, ARENA_NO_LIMIT);
+    }
+
+    attempt->io = io;
+    attempt->spec = *spec;
+    attempt->watch = stopwatch_start();
+    return attempt;
+}
+
+static void attempt_free(struct active_attempt *attempt)
+{
+    struct notify_io *io = attempt->io;
+    if (io->spares_count == SPARES_MAX) {
+        arena_deinit(&attempt->arena);
+        mem_free(attempt);
+        return;
+    }
+
+    arena_reset(&attempt->arena);
+    struct arena arena = attempt->arena;
+    *attempt = (struct active_attempt){ .arena = arena, .next_spare = io->spares };
+    io->spares = attempt;
+    io->spares_count++;
+}
+
+static void route_label_failed(void *arg, struct str name, const struct err *err)
+{
+    struct active_attempt *attempt = arg;
+    send_record_template_error(&attempt->state->send,
+                               arena_printf(&attempt->arena, "route label %.*s", STR_ARG(name)),
+                               err);
+}
+
+static struct counter *template_errors_of(const char *integration)
+{
+    const struct str label = str_c(integration);
+    return metric_vec_counter(template_errors, &label);
+}
+
+/* Logs and counts the attempt's template error, if it had one. Returns `error`, the error text of
+ * the result, with the template error added; the history and `alert why` show that text.
+ *
+ * Most integrations fail the attempt on a template error, but some send what they could render, as
+ * Alertmanager does. */
+static struct str report_template_error(struct active_attempt *attempt, struct str error)
+{
+    if (attempt->state->send.template_error.n == 0)
+        return error;
+
+    struct str cause = attempt->state->send.template_error,
+               field = attempt->state->send.template_error_field;
+    struct str text = arena_printf(&attempt->arena, "%.*s%s%.*s", STR_ARG(field),
+                                   field.n ? ": " : "", STR_ARG(cause));
+    const struct notify_integration *integration = attempt->spec.integration;
+    counter_add_shared(template_errors_of(integration->name), 1);
+    log_error("Failed to render notification template",
+              LOG_STR("receiver", attempt->spec.notification->receiver),
+              LOG_STR("integration",
+                      arena_printf(&attempt->arena, "%s[%u]", integration->name, integration->idx)),
+              LOG_STR("aggrGroup", attempt->spec.notification->group_key), LOG_STR("err", text));
+
+    if (error.n == 0)
+        return arena_printf(&attempt->arena, "with a template error: %.*s", STR_ARG(text));
+    if (str_contains(error, cause))
+        return error;
+    return arena_printf(&attempt->arena, "%.*s; the notification had a template error: %.*s",
+                        STR_ARG(error), STR_ARG(text));
+}
+
+static void report_result(struct active_attempt *attempt, enum send_outcome outcome,
+                          const struct send_error *why, double seconds)
+{
+    if (outcome == SEND_DONE && attempt->state->style_error.n > 0) {
+        counter_add_shared(&style_rejections, 1);
+        log_warn("Sent the default message because the receiver did not accept the actionable one",
+                 LOG_STR("receiver", attempt->spec.notification->receiver),
+                 LOG_CSTR("integration", attempt->spec.integration->name),
+                 LOG_STR("err", attempt->state->style_error));
+    }
+
+    struct notify_result result = {
+        .attempt = attempt->spec.id,
+        .outcome = outcome,
+        .reason = why->reason,
+        .retry_after_ms = why->retry_after_ms,
+        .error =
+            report_template_error(attempt, outcome == SEND_DONE ? STR_EMPTY : err_text(&why->err)),
+        .data = attempt->state->send.data,
+        .data_count = attempt->state->send.data_count,
+        .seconds = seconds,
+        .requests = attempt->state->requests,
+        .is_unanswered = outcome != SEND_DONE && attempt->state->may_have_arrived,
+    };
+    attempt->io->options.result(attempt->io->options.arg, &result);
+}
+
+/* Removes the values of environment variables from the errors of an attempt. */
+static void hide_variables(struct active_attempt *attempt, struct err *err)
+{
+    struct attempt_state *state = attempt->state;
+    const struct receiver_env *env = state->send.env;
+    if (!env || !env->hide)
+        return;
+
+    state->send.template_error =
+        env->hide(env->hide_arg, &attempt->arena, state->send.template_error);
+    state->style_error = env->hide(env->hide_arg, &attempt->arena, state->style_error);
+    const struct str text = env->hide(env->hide_arg, &attempt->arena, err_text(err));
+    if (!str_eq(text, err_text(err)))
+        err_set(err, err->code, "%.*s", STR_ARG(text));
+}
+
+/* Reports the result of an attempt, releases its references and frees the attempt. */
+static void finish_attempt(struct active_attempt *attempt, enum send_outcome outcome,
+                           const struct send_error *why)
+{
+    struct notify_io *io = attempt->io;
+    const double seconds = stopwatch_seconds(attempt->watch);
+    (void)map64_remove(&io->running, attempt->spec.id);
+    struct send_error shown = *why;
+    hide_variables(attempt, &shown.err);
+    if (attempt->report)
+        test_report_end(attempt->report, &attempt->state->send, outcome, &shown.err);
+    else
+        report_result(attempt, outcome, &shown, seconds);
+    notification_release(attempt->spec.notification);
+    notify_receivers_release(attempt->spec.receivers);
+    attempt_free(attempt);
+}
+
+static void finish_cancelled(struct active_attempt *attempt)
+{
+    struct send_error why = { .reason = SEND_REASON_CANCELED };
+    err_set(&why.err, ERR_CANCELLED, "context canceled");
+    finish_attempt(attempt, SEND_RETRY, &why);
+}
+
+/* ---- one request ---- */
+
+/* Returns the milliseconds until the deadline, at least 1, or 0 if there is no deadline. */
+static int64_t time_left_ms(struct active_attempt *attempt)
+{
+    if (attempt->spec.deadline.ms == INT64_MAX)
+        return 0;
+    return max_i64(attempt->spec.deadline.ms - clock_mono().ms, 1);
+}
+
+static void http_done(void *arg, const struct http_result *result)
+{
+    struct active_attempt *attempt = arg;
+
+    /* Status 401 is a permanent error, so a revoked token would cost this notification. */
+    struct http_call *call = &attempt->state->http;
+    if (result->token_was_stale && !call->follows_stale_token && !attempt->state->withdrawn) {
+        call->follows_stale_token = true;
+        if (!attempt->state->uses_request_timeout)
+            call->timeout_ms = time_left_ms(attempt);
+        http_client_send(attempt->io->http, call);
+        return;
+    }
+
+    struct send_response *response = ARENA_NEW(&attempt->arena, struct send_response);
+    attempt->state->in_call = false;
+    *response = (struct send_response){ .arrived = result->arrived && result->err.code == ERR_NONE,
+                                        .status = result->status,
+                                        .err = result->err,
+                                        .timed_out = result->timed_out &&
+                                                     attempt->state->uses_request_timeout };
+    /* A success status suffices even if the body is incomplete, unless the integration parses
+     * it. */
+    if (result->head_status / 100 == 2 && !attempt->state->send.type->reads_success)
+        *response = (struct send_response){ .arrived = true, .status = result->head_status };
+
+    /* A truncated body cannot be parsed, so it counts as no response. err_set() returns false. */
+    if (result->body_truncated && result->status / 100 == 2 &&
+        attempt->state->send.type->reads_success)
+        response->arrived =
+            err_set(&response->err, ERR_LIMIT, "the response exceeds the limit of %d bytes",
+                    SEND_PARSED_RESPONSE_BYTES_MAX);
+
+    if (result->lost_body)
+        send_data_set(&attempt->state->send, STR(SEND_DEFECT_KEY), STR(SEND_DEFECT_REDIRECTED));
+    attempt->state->may_have_arrived |= result->was_sent && !response->arrived;
+
+    /* Credentials are listed only for a test notification, which has a report. */
+    for (size_t i = 0; i < result->credentials_count; i++)
+        test_report_secret(attempt->report, result->credentials[i]);
+
+    response->body = arena_str(&attempt->arena, result->body);
+    struct http_header *headers =
+        arena_alloc_array(&attempt->arena, result->headers_count, sizeof *headers);
+    for (size_t i = 0; i < result->headers_count; i++)
+        headers[i] = (struct http_header){ arena_str(&attempt->arena, result->headers[i].name),
+                                           arena_str(&attempt->arena, result->headers[i].value) };
+    response->headers = headers;
+    response->headers_count = result->headers_count;
+
+    step_attempt(attempt, response);
+}
+
+static void smtp_done(void *arg, const struct smtp_result *result)
+{
+    struct active_attempt *attempt = arg;
+    struct send_response *response = ARENA_NEW(&attempt->arena, struct send_response);
+    attempt->state->in_call = false;
+    attempt->state->may_have_arrived |= result->is_unanswered;
+    *response = (struct send_response){ .arrived = result->delivered,
+                                        .smtp_retry = result->retry,
+                                        .err = result->err };
+    step_attempt(attempt, response);
+}
+
+/* Called when a request gets a connection slot. */
+static void on_request_started(void *arg)
+{
+    const struct active_attempt *attempt = arg;
+    const struct notify_io_options *options = &attempt->io->options;
+    if (options->started)
+        options->started(options->arg, attempt->spec.id);
+}
+
+static int64_t clock_thread_cpu_us(void)
+{
+    struct timespec used = { 0 };
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+    return (int64_t)used.tv_sec * 1000000 + used.tv_nsec / 1000;
+}
+
+/* Reports the CPU time since step_began_us. */
+static void report_step(struct active_attempt *attempt, struct notify_step step)
+{
+    const struct notify_io_options *options = &attempt->io->options;
+    step.cpu_us = (uint32_t)(clock_thread_cpu_us() - attempt->state->step_began_us);
+    attempt->state->step_began_us += step.cpu_us;
+    if (options->stepped)
+        options->stepped(options->arg, attempt->spec.id, step);
+}
+
+/* Called when an email gets an SMTP session. */
+static bool render_email(void *arg, struct smtp_job *job, struct err *err)
+{
+    struct active_attempt *attempt = arg;
+    struct attempt_state *state = attempt->state;
+    const struct smtp_job *original = state->request.smtp;
+    state->step_began_us = clock_thread_cpu_us();
+    state->send.renderer = renderer_for(attempt->io, state->send.env);
+    const bool ok = !original->render || original->render(original->render_arg, job, err);
+    report_step(attempt, (struct notify_step){ 0 });
+    on_request_started(attempt);
+    return ok;
+}
+
+/* Returns the owner of an attempt's HTTP calls, which is never 0. First notifications have their
+ * own, and thus do not queue behind the other calls of their integration. */
+static uint64_t http_owner(const struct notify_attempt *attempt)
+{
+    const uint64_t odd_key = notify_io_integration_key(attempt);
+    return attempt->notification->reason == NOTIFY_REASON_FIRST ? odd_key + 2 : odd_key;
+}
+
+/* Starts the HTTP or SMTP request that step() has produced. */
+static void start_request(struct active_attempt *attempt)
+{
+    struct attempt_state *state = attempt->state;
+    const struct send_request *request = &state->request;
+    int64_t left_ms = time_left_ms(attempt);
+    state->requests++;
+    state->in_call = true;
+
+    if (request->smtp) {
+        state->smtp_job = *request->smtp;
+        state->smtp_job.render = render_email;
+        state->smtp_job.render_arg = attempt;
+        state->smtp = (struct smtp_call){
+            .job = &state->smtp_job, .timeout_ms = left_ms, .done = smtp_done, .arg = attempt
+        };
+        smtp_client_send(attempt->io->smtp, &state->smtp);
+        return;
+    }
+
+    state->uses_request_timeout =
+        request->timeout_ms > 0 && (left_ms == 0 || request->timeout_ms < left_ms);
+    state->http = (struct http_call){
+        .method = request->method,
+        .url = request->url,
+        .headers = request->headers,
+        .headers_count = request->headers_count,
+        .body = request->body,
+        .config = request->http,
+        .owner = http_owner(&attempt->spec),
+        .timeout_ms = state->uses_request_timeout ? request->timeout_ms : left_ms,
+        .response_grace_ms = state->uses_request_timeout ? 0 : RESPONSE_GRACE_MS,
+        .response_bytes_max = state->send.type->reads_success ? SEND_PARSED_RESPONSE_BYTES_MAX
+                                                              : SEND_RESPONSE_BYTES_MAX,
+        .secret_url = request->secret_url,
+        .lists_credentials = attempt->report != NULL,
+        .secrets = { request->secrets[0], request->secrets[1] },
+        .started = on_request_started,
+        .done = http_done,
+        .arg = attempt
+    };
+    http_client_send(attempt->io->http, &state->http);
+}
+
+/* Handles a request of a real notification. */
+static void send_next_request(struct active_attempt *attempt)
+{
+    if (attempt->state->withdrawn) {
+        finish_cancelled(attempt);
+    } else if (attempt->state->requests < STEPS_MAX) {
+        start_request(attempt);
+    } else {
+        struct send_error why = { .reason = SEND_REASON_OTHER };
+        err_set(&why.err, ERR_LIMIT, "more than %d requests in one attempt", STEPS_MAX);
+        finish_attempt(attempt, SEND_FAIL, &why);
+    }
+}
+
+/* Handles a request of a test notification. It is reported, and sent unless this is a preview. */
+static void report_request(struct active_attempt *attempt)
+{
+    struct send_error why = { .reason = SEND_REASON_OTHER };
+    const bool is_valid = test_report_request(attempt->report, &attempt->state->request, &why.err);
+    if (!is_valid || attempt->report->preview) {
+        finish_attempt(attempt, is_valid ? SEND_DONE : SEND_FAIL, &why);
+    } else if (attempt->io->options.render_only) {
+        err_set(&why.err, ERR_INVALID, "this server is a shadow and sends no notifications");
+        finish_attempt(attempt, SEND_FAIL, &why);
+    } else {
+        send_next_request(attempt);
+    }
+}
+
+/* Renders an email, which the SMTP client otherwise does, and checks its secret files. */
+static bool check_email(struct smtp_job job, struct err *err)
+{
+    const struct str file_error =
+        job.auth_password_error.n > 0 ? job.auth_password_error : job.auth_secret_error;
+    if (job.auth_username.n > 0 && file_error.n > 0)
+        return err_set(err, ERR_IO, "%.*s", STR_ARG(file_error));
+    return (!job.render || job.render(job.render_arg, &job, err)) && smtp_check_envelope(&job, err);
+}
+
+static void finish_http_check(void *arg)
+{
+    struct active_attempt *attempt = arg;
+    struct attempt_state *state = attempt->state;
+    struct send_error why = { .reason = SEND_REASON_OTHER };
+    const bool ok =
+        !state->files || http_client_check_files(state->request.http, state->files, &why.err);
+    file_set_free(state->files);
+    state->files = NULL;
+    finish_attempt(attempt, ok ? SEND_DONE : SEND_FAIL, &why);
+}
+
+/* Handles a request with render_only. It finishes the attempt with the errors that the
+ * request would have without a connection. */
+static void check_request(struct active_attempt *attempt)
+{
+    struct attempt_state *state = attempt->state;
+    if (state->request.smtp) {
+        /* The integration reports an error in the body only after the delivery. */
+        struct smtp_result result = { 0 };
+        result.delivered = check_email(*state->request.smtp, &result.err);
+        smtp_done(attempt, &result);
+        return;
+    }
+
+    state->files =
+        http_client_read_files(attempt->io->loop, state->request.http, finish_http_check, attempt);
+    if (!state->files)
+        finish_http_check(attempt);
+}
+
+/* Masks the parts of a request's secrets in an error that quotes the response. The HTTP client
+ * cannot do that for every status, because the integration must still be able to parse the body. */
+static void mask_request_secrets(struct arena *arena, const struct send_request *request,
+                                 struct err *err)
+{
+    struct map64 fragments = { 0 };
+    struct http_url url;
+    if (request->secret_url && http_url_parse(arena, request->url, &url, &(struct err){ 0 })) {
+        secret_fragments_add(&fragments, url.path);
+        secret_fragments_add(&fragments, url.raw_query);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(request->secrets); i++)
+        secret_fragments_add(&fragments, request->secrets[i]);
+    secret_fragments_mask(&fragments, err->text, err_text(err).n);
+    map64_deinit(&fragments);
+}
+
+/* Returns true if a failed request had an actionable message, and the default message might
+ * succeed in its place. */
+static bool may_reject_style(const struct active_attempt *attempt,
+                             const struct send_request *request,
+                             const struct send_response *response, enum send_reason reason)
+{
+    const struct attempt_state *state = attempt->state;
+    if (!state->send.message || state->withdrawn ||
+        !mono_before(clock_mono(), attempt->spec.deadline))
+        return false;
+
+    /* Some services report a client error with status 200. A firewall that inspects the content
+     * responds with 403. */
+    if (response->arrived && (reason == SEND_REASON_CLIENT || response->status == 403))
+        return response->status != 429;
+
+    /* Other errors are usually temporary, so the actionable message is retried once first. A
+     * service that is unavailable then gets the default message only once. */
+    if (response->status >= 502 && response->status <= 504)
+        return attempt->spec.number == 2;
+    const bool is_server_error = request->smtp ? !response->arrived : response->status / 100 == 5;
+    return is_server_error && attempt->spec.number > 1;
+}
+
+/* Starts the integration again without the actionable style. err is the reason. */
+static void restart_in_default_style(struct active_attempt *attempt, const struct err *err)
+{
+    struct attempt_state *state = attempt->state;
+    state->style_error = arena_str(&attempt->arena, err_text(err));
+    state->send.is_actionable = false;
+    state->send.message = NULL;
+    state->send.state = 0;
+    state->send.memory = NULL;
+    step_attempt(attempt, /*response=*/NULL);
+}
+
+/* Returns the pause that a response asks for, or 0. A date refers to the receiver's clock. */
+static int64_t read_retry_after_ms(const struct send_response *response, struct wire_time now)
+{
+    const struct http_header *headers = response->headers;
+    const struct str date = http_header_get(headers, response->headers_count, STR("Date"));
+    const struct str value = http_header_get(headers, response->headers_count, STR("Retry-After"));
+    return http_retry_after_ms(value, http_date_ms(date, wire_time_to_ms(now)));
+}
+
+/* Calls step() with the last response, if any, then starts the next request or finishes the
+ * attempt. */
+static void step_attempt(struct active_attempt *attempt, const struct send_response *response)
+{
+    struct send_error why = { .reason = SEND_REASON_OTHER };
+    struct attempt_state *state = attempt->state;
+    state->send.now = clock_wall();
+    if (response)
+        state->step_began_us = clock_thread_cpu_us();
+
+    /* The renderer of the previous step may have been evicted during the request. */
+    state->send.renderer = renderer_for(attempt->io, state->send.env);
+
+    const struct send_request answered = state->request;
+    state->request = (struct send_request){ 0 };
+    if (attempt->report && response)
+        test_report_response(attempt->report, response);
+    enum send_outcome outcome =
+        state->send.type->step(&state->send, response, &state->request, &why);
+    report_step(attempt, (struct notify_step){ .is_deferred = state->request.smtp != NULL });
+
+    /* The report of a test notification redacts its error itself. */
+    if (response && response->status && why.err.code != ERR_NONE && !attempt->report)
+        mask_request_secrets(&attempt->arena, &answered, &why.err);
+
+    const bool has_failed = outcome == SEND_RETRY || outcome == SEND_FAIL;
+
+    /* An integration retries after a success status only if it cannot read the response. */
+    state->may_have_arrived |= outcome == SEND_RETRY && response && response->status / 100 == 2;
+    if (has_failed && response && may_reject_style(attempt, &answered, response, why.reason)) {
+        restart_in_default_style(attempt, &why.err);
+        return;
+    }
+
+    if (outcome == SEND_REQUEST) {
+        attempt->handle_request(attempt);
+        return;
+    }
+
+    /* A rate limit with Retry-After is temporary for every integration. Otherwise the integration
+     * decides, because blind retries could use up a quota that it shares with other receivers. */
+    if (has_failed && response && response->status == 429) {
+        why.reason = SEND_REASON_RATE_LIMITED;
+        if (why.retry_after_ms == 0)
+            why.retry_after_ms = read_retry_after_ms(response, state->send.now);
+        if (why.retry_after_ms > 0)
+            outcome = SEND_RETRY;
+    }
+    finish_attempt(attempt, outcome, &why);
+}
+
+/* ---- attempts ---- */
+
+static void run_first_step(struct active_attempt *attempt)
+{
+    struct send_attempt *send = &attempt->state->send;
+    send->renderer = renderer_for(attempt->io, send->env);
+    send->route_labels =
+        send->notification->route_labels.n
+            ? render_route_labels(send->renderer, &attempt->arena, send->notification,
+                                  send->env->zone, route_label_failed, attempt)
+            : (struct labels){ 0 };
+    if (attempt->report)
+        test_report_begin(attempt->report, send);
+    step_attempt(attempt, /*response=*/NULL);
+}
+
+/* Passes the files to the integration, which reports their errors. A file that hangs may recover,
+ * so it makes the attempt fail with a retry instead. */
+static void on_files_read(void *arg)
+{
+    struct active_attempt *attempt = arg;
+    struct attempt_state *state = attempt->state;
+    struct send_error timeout = { .reason = SEND_REASON_OTHER };
+    state->step_began_us = clock_thread_cpu_us();
+
+    for (struct send_file *file = state->send.files;
+         file < state->send.files + state->send.files_count; file++) {
+        struct err err = { 0 };
+        if (file_set_get(state->files, file->path, &file->text, &err))
+            file->text = arena_str(&attempt->arena, file->text);
+        else if (err.code == ERR_TIMEOUT)
+            timeout.err = err;
+        else
+            file->err = memcpy(ARENA_NEW(&attempt->arena, struct err), &err, sizeof err);
+    }
+    file_set_free(state->files);
+    state->files = NULL;
+
+    if (timeout.err.code == ERR_NONE)
+        run_first_step(attempt);
+    else
+        finish_attempt(attempt, SEND_RETRY, &timeout);
+}
+
+/* Creates the state of an attempt, and reads the files that it needs. */
+static void begin_attempt(struct active_attempt *attempt)
+{
+    struct notify_io *io = attempt->io;
+    const struct notify_attempt *spec = &attempt->spec;
+    struct attempt_state *state = ARENA_NEW(&attempt->arena, struct attempt_state);
+    attempt->state = state;
+    state->step_began_us = clock_thread_cpu_us();
+
+    state->send = (struct send_attempt){ .env = io->options.env(spec->receivers),
+                                         .type = spec->integration->type,
+                                         .config = spec->integration->config,
+                                         .notification = spec->notification,
+                                         .cache = io->cache,
+                                         .rendering = io->options.rendering,
+                                         .rendering_arg = io->options.arg,
+                                         .arena = &attempt->arena };
+    state->send.is_actionable = spec->receiver->is_actionable && state->send.type->styled_fields;
+
+    state->send.data = arena_alloc_array(&attempt->arena, spec->notification->data_count,
+                                         sizeof *state->send.data);
+    for (size_t i = 0; i < spec->notification->data_count; i++)
+        if (!str_eq(spec->notification->data[i].key, STR(SEND_DEFECT_KEY)))
+            state->send.data[state->send.data_count++] = spec->notification->data[i];
+
+    struct file_source sources[SEND_FILES_MAX];
+    send_list_files(&state->send);
+    for (size_t i = 0; i < state->send.files_count; i++)
+        sources[i] = (struct file_source){ .path = state->send.files[i].path };
+    state->files =
+        file_set_read(io->loop, sources, state->send.files_count, on_files_read, attempt);
+
+    /* Without files to read, on_files_read() is not called. */
+    if (state->files)
+        report_step(attempt, (struct notify_step){ .is_deferred = true });
+    else
+        run_first_step(attempt);
+}
+
+void notify_io_attempt(struct notify_io *io, const struct notify_attempt *spec,
+                       struct test_report *report)
+{
+    struct active_attempt *attempt = attempt_new(io, spec);
+    attempt->report = report;
+    if (report)
+        attempt->handle_request = report_request;
+    else
+        attempt->handle_request = io->options.render_only ? check_request : send_next_request;
+
+    void *old = map64_put(&io->running, spec->id, attempt);
+    ASSERT(!old); /* Attempt IDs are unique. */
+    begin_attempt(attempt);
+}
+
+uint64_t notify_io_integration_key(const struct notify_attempt *attempt)
+{
+    const uint64_t seed = str_hash(str_c(attempt->integration->name), attempt->integration->idx);
+    return str_hash(attempt->notification->receiver, seed) | 1;
+}
+
+size_t notify_io_estimate_bytes(const struct notification *notification)
+{
+    /* The text is in the sender's alert, in the output of a template and in the request. */
+    enum { TEXT_COPIES = 3, BYTES_PER_ALERT = 640, BYTES_PER_LABEL = 64 };
+    size_t bytes = 0;
+    for (size_t i = 0; i < notification->alerts_count; i++) {
+        const struct alert *alert = notification->alerts[i].alert;
+        struct alert_walk walks[] = { alert_walk_labels(alert), alert_walk_annotations(alert) };
+        bytes += BYTES_PER_ALERT + TEXT_COPIES * alert->schema->generator_url.n;
+        for (size_t k = 0; k < ARRAY_LEN(walks); k++)
+            for (struct label label; alert_walk_next(&walks[k], &label);)
+                bytes += BYTES_PER_LABEL + TEXT_COPIES * (label.name.n + label.value.n);
+    }
+    return bytes;
+}
+
+void notify_io_cancel(struct notify_io *io, uint64_t id)
+{
+    struct active_attempt *attempt = map64_get(&io->running, id);
+
+    /* An attempt that waits for neither a request nor files is inside a step. */
+    if (!attempt || (!attempt->state->in_call && !attempt->state->files))
+        return;
+
+    attempt->state->may_have_arrived |= http_call_was_sent(&attempt->state->http);
+    if (attempt->state->files)
+        file_set_free(attempt->state->files);
+    else if (attempt->state->request.smtp)
+        smtp_client_cancel(io->smtp, &attempt->state->smtp);
+    else
+        http_client_cancel(io->http, &attempt->state->http);
+    finish_cancelled(attempt);
+}
+
+void notify_io_withdraw(struct notify_io *io, uint64_t id)
+{
+    struct active_attempt *attempt = map64_get(&io->running, id);
+    if (attempt && http_call_was_sent(&attempt->state->http))
+        attempt->state->withdrawn = true;
+    else
+        notify_io_cancel(io, id);
+}
+
+void notify_io_drop_caches(struct notify_io *io)
+{
+    http_client_reset(io->http);
+    send_cache_drop(io->cache, /*prefix=*/STR(""));
+}
+
+struct http_client *notify_io_client(struct notify_io *io)
+{
+    return io->http;
+}
+
+struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *options)
+{
+    struct notify_io *io = MEM_NEW(struct notify_io);
+    io->loop = l;
+    io->options = *options;
+    io->http = http_client_new(l, &(struct http_client_options){ .user_agent = options->user_agent,
+                                                                 .dns_pool = DNS_POOL_ALERTING });
+    io->dns = dns_new(l, DNS_POOL_ALERTING);
+    io->smtp = smtp_client_new(l, io->dns);
+    io->cache = send_cache_new();
+    return io;
+}
+
+void notify_io_init_metrics(void)
+{
+    for (size_t i = 0; i < RECEIVER_KINDS; i++)
+        (void)template_errors_of(receiver_types[i]->name);
+}
+
+void notify_io_free(struct notify_io *io)
+{
+    size_t cursor = 0;
+    struct active_attempt *attempt;
+
+    /* Each cancellation changes the map, so the iteration starts again. */
+    while ((attempt = map64_next(&io->running, &cursor)) != NULL) {
+        notify_io_cancel(io, attempt->spec.id);
+        cursor = 0;
+    }
+
+    while ((attempt = io->spares) != NULL) {
+        io->spares = attempt->next_spare;
+        arena_deinit(&attempt->arena);
+        mem_free(attempt);
+    }
+
+    smtp_client_free(io->smtp);
+    dns_free(io->dns);
+    http_client_free(io->http);
+    for (size_t i = 0; i < RENDERERS_MAX; i++)
+        if (io->renderers[i].renderer)
+            template_renderer_free(io->renderers[i].renderer);
+    send_cache_free(io->cache);
+    map64_deinit(&io->running);
+    mem_free(io);
+}

@@ -1,0 +1,218 @@
+/* Tests the webhook integration's URL, payload and response handling. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "unit/notify/receivers/fixture.h"
+
+static void webhook_http_status_determines_retry(void **state)
+{
+    (void)state;
+    static const struct {
+        int status;
+        enum send_outcome outcome;
+        enum send_reason reason;
+    } cases[] = {
+        { .status = 200, .outcome = SEND_DONE, .reason = SEND_REASON_OTHER },
+        { .status = 204, .outcome = SEND_DONE, .reason = SEND_REASON_OTHER },
+        { .status = 500, .outcome = SEND_RETRY, .reason = SEND_REASON_SERVER },
+        { .status = 503, .outcome = SEND_RETRY, .reason = SEND_REASON_SERVER },
+        { .status = 400, .outcome = SEND_FAIL, .reason = SEND_REASON_CLIENT },
+        { .status = 401, .outcome = SEND_FAIL, .reason = SEND_REASON_AUTH },
+        { .status = 403, .outcome = SEND_FAIL, .reason = SEND_REASON_AUTH },
+        { .status = 429, .outcome = SEND_FAIL, .reason = SEND_REASON_RATE_LIMITED },
+        { .status = 302, .outcome = SEND_FAIL, .reason = SEND_REASON_OTHER },
+    };
+
+    configure(RECEIVER_WEBHOOK, "url: http://x/y\n");
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        assert_int_equal(start_attempt(), SEND_REQUEST);
+        assert_int_equal(respond(cases[i].status, "why"), cases[i].outcome);
+        if (cases[i].outcome != SEND_DONE)
+            assert_int_equal(failure.reason, cases[i].reason);
+    }
+
+    /* The error of the last case quotes the status and the response body. */
+    assert_string_equal(failure.err.text, "unexpected status code 302: why");
+}
+
+/* fail_request() gives both failures the same text. The webhook appends its configured timeout only
+ * if the request has timed out. */
+static void webhook_transport_errors_are_retried_and_name_their_timeout(void **state)
+{
+    (void)state;
+    configure(RECEIVER_WEBHOOK, "url: http://x/y\n"
+                                "timeout: 5s\n");
+
+    assert_int_equal(start_attempt(), SEND_REQUEST);
+    assert_int_equal(request.timeout_ms, 5000);
+    assert_true(request.secret_url);
+    assert_int_equal(fail_request(CONNECTION_REFUSED), SEND_RETRY);
+    assert_string_equal(failure.err.text, "Post \"<redacted>\": dial tcp: refused");
+
+    assert_int_equal(start_attempt(), SEND_REQUEST);
+    assert_int_equal(fail_request(TIMED_OUT), SEND_RETRY);
+    assert_string_equal(
+        failure.err.text,
+        "Post \"<redacted>\": dial tcp: refused: configured webhook timeout reached (5s)");
+}
+
+/* The fixture's notification has the group label alertname="Down". */
+static void webhook_url_is_a_template(void **state)
+{
+    (void)state;
+    configure(RECEIVER_WEBHOOK, "url: 'http://x/{{ .GroupLabels.alertname }}'\n");
+
+    assert_int_equal(start_attempt(), SEND_REQUEST);
+    assert_str(request.url, "http://x/Down");
+}
+
+/* The simulated file /secret contains " from file \n". The surrounding white space is trimmed. */
+static void webhook_url_is_read_from_a_file(void **state)
+{
+    (void)state;
+    configure(RECEIVER_WEBHOOK, "url_file: /secret\n");
+
+    assert_int_equal(start_attempt(), SEND_REQUEST);
+    assert_str(request.url, "from file");
+}
+
+static void missing_webhook_url_file_fails_permanently(void **state)
+{
+    (void)state;
+    configure(RECEIVER_WEBHOOK, "url_file: /none\n");
+
+    assert_int_equal(start_attempt(), SEND_FAIL);
+    assert_string_equal(failure.err.text, "read url_file: open /none: no such file or directory");
+}
+
+/* No alert has the label "nope", so the URL renders as an empty string. */
+static void empty_webhook_url_fails_permanently(void **state)
+{
+    (void)state;
+    configure(RECEIVER_WEBHOOK, "url: '{{ .CommonLabels.nope }}'\n");
+
+    assert_int_equal(start_attempt(), SEND_FAIL);
+    assert_string_equal(failure.err.text, "webhook URL is empty after templating");
+}
+
+/* The field .Nope does not exist. The error gives its position, but treats the URL as a secret. */
+static void webhook_url_template_error_fails_permanently(void **state)
+{
+    (void)state;
+    configure(RECEIVER_WEBHOOK, "url: '{{ .Nope }}'\n");
+
+    assert_int_equal(start_attempt(), SEND_FAIL);
+    assert_contains(err_text(&failure.err),
+                    "failed to template webhook URL: template: :1:3: the secret value");
+}
+
+/* The fixture has two critical alerts, Down{instance="a"} and Down{instance="b"}. Only the first is
+ * sent, so its instance label becomes a common label. */
+static void webhook_max_alerts_truncates_and_reports_count(void **state)
+{
+    (void)state;
+    configure(RECEIVER_WEBHOOK, "url: http://x\n"
+                                "max_alerts: 1\n");
+    resolve_alerts();
+
+    assert_int_equal(start_attempt(), SEND_REQUEST);
+    assert_contains(request.body, "\"truncatedAlerts\":1}\n");
+    assert_contains(request.body, "\"status\":\"resolved\"");
+    assert_contains(request.body, "\"commonLabels\":{\"alertname\":\"Down\",\"instance\":\"a\","
+                                  "\"severity\":\"critical\"}");
+    assert_contains(request.body, "\"notification_reason\":\"first notification\"");
+}
+
+/* Each rendered string is parsed as YAML, and stays a string if that fails. Keys that are not
+ * strings are dropped. `yaml` is the payload setting, and `json` is the expected request body for
+ * the fixture's two firing alerts. */
+static void webhook_payload_strings_are_decoded_after_rendering(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *yaml, *json;
+    } cases[] = {
+        { .yaml = "'{{ len .Alerts }}'", .json = "2" },
+        { .yaml = "'{{ \"\" }}'", .json = "null" },
+        { .yaml = "'~'", .json = "null" },
+        { .yaml = "'# only a comment'", .json = "null" },
+        { .yaml = "'yes'", .json = "true" },
+        { .yaml = "'Off'", .json = "false" },
+        { .yaml = "'0x1f'", .json = "31" },
+        { .yaml = "'1_000'", .json = "1000" },
+        { .yaml = "'1e3'", .json = "1000" },
+        { .yaml = "'2024-01-02'", .json = "\"2024-01-02\"" },
+        { .yaml = "'a: b'", .json = "{\"a\":\"b\"}" },
+        { .yaml = "'a: b:'", .json = "\"a: b:\"" },
+        { .yaml = "'[FIRING:1] X'", .json = "[\"FIRING:1\"]" },
+        { .yaml = "'[FIRING:1] X: y'", .json = "\"[FIRING:1] X: y\"" },
+        { .yaml = "'@x'", .json = "\"@x\"" },
+        { .yaml = "'*x'", .json = "\"*x\"" },
+        { .yaml = "'%x'", .json = "\"%x\"" },
+        { .yaml = "'\"quoted\" '", .json = "\"quoted\"" },
+        { .yaml = "\"text\\n\"", .json = "\"text\\n\"" },
+        { .yaml = "\"L:\\n - a = b\\nL:\\n - c\\n\"", .json = "{\"L\":[\"c\"]}" },
+        { .yaml = "[1, true, 1.5, ~, '{{ .Status }}']", .json = "[1,true,1.5,null,\"firing\"]" },
+        { .yaml = "{b: 1, 'k-{{ .Status }}': x, a: 2, 5: gone}",
+          .json = "{\"a\":2,\"b\":1,\"k-firing\":\"x\"}" },
+        { .yaml = "'{1: a, b: c}'", .json = "{\"b\":\"c\"}" },
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        char yaml[256];
+        snprintf(yaml, sizeof yaml, "url: http://x\npayload: %s\n", cases[i].yaml);
+
+        configure(RECEIVER_WEBHOOK, yaml);
+
+        assert_int_equal(start_attempt(), SEND_REQUEST);
+
+        struct str body = str_trim(request.body);
+        assert_str(body, cases[i].json);
+    }
+}
+
+/* The rendered string is parsed as YAML, in which .inf is infinity. JSON has no such number. */
+static void webhook_payload_invalid_as_json_fails_permanently(void **state)
+{
+    (void)state;
+    configure(RECEIVER_WEBHOOK, "url: http://x\n"
+                                "payload: {a: '.inf'}\n");
+
+    assert_int_equal(start_attempt(), SEND_FAIL);
+    assert_string_equal(failure.err.text,
+                        "failed to render custom payload: json: unsupported value: +Inf");
+}
+
+static void webhook_payload_template_error_fails_permanently(void **state)
+{
+    (void)state;
+    configure(RECEIVER_WEBHOOK, "url: http://x\n"
+                                "payload: {a: '{{ .Nope }}'}\n");
+
+    assert_int_equal(start_attempt(), SEND_FAIL);
+    assert_contains(err_text(&failure.err), "failed to render custom payload: template: :1:3");
+}
+
+#define TEST(name) cmocka_unit_test_teardown(name, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(webhook_http_status_determines_retry),
+        TEST(webhook_transport_errors_are_retried_and_name_their_timeout),
+        TEST(webhook_url_is_a_template),
+        TEST(webhook_url_is_read_from_a_file),
+        TEST(missing_webhook_url_file_fails_permanently),
+        TEST(empty_webhook_url_fails_permanently),
+        TEST(webhook_url_template_error_fails_permanently),
+        TEST(webhook_max_alerts_truncates_and_reports_count),
+        TEST(webhook_payload_strings_are_decoded_after_rendering),
+        TEST(webhook_payload_invalid_as_json_fails_permanently),
+        TEST(webhook_payload_template_error_fails_permanently),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
