@@ -11,7 +11,7 @@
 
 #include "base/glob.h"
 #include "config/extensions.h"
-#include "model/template/references.h"
+#include "template/references.h"
 
 /* ---- Findings ---- */
 

@@ -2,7 +2,7 @@
 #ifndef TOCSIN_CONFIG_LINT_SAMPLES_H
 #define TOCSIN_CONFIG_LINT_SAMPLES_H
 
-#include "model/template/template.h"
+#include "template/template.h"
 
 struct lint_template {
     struct str text;

@@ -8,9 +8,9 @@
 
 #include "config/lint_samples.h"
 #include "config/template_files.h"
-#include "model/template/references.h"
 #include "notify/default_templates.h"
 #include "notify/render_data.h"
+#include "template/references.h"
 
 #define PROBLEMS_MAX        16  /* For one text. */
 #define UNDEFINED_BYTES_MAX 200 /* For the list of names in the warning about missing files. */

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/fs.h"
 #include "base/str.h"
-#include "model/template/template.h"
+#include "template/template.h"
 
 #include <stdbool.h>
 

@@ -4,7 +4,7 @@
 #ifndef TOCSIN_NOTIFY_DEFAULT_TEMPLATES_H
 #define TOCSIN_NOTIFY_DEFAULT_TEMPLATES_H
 
-#include "model/template/template.h"
+#include "template/template.h"
 
 /* Returns a new set with the built-in templates. The caller owns one reference and may parse user
  * files into the set. */

@@ -2,7 +2,7 @@
 #include "notify/omitted_texts.h"
 
 #include "alert/budget.h"
-#include "model/template/references.h"
+#include "template/references.h"
 
 struct search {
     struct template_set *templates;

@@ -12,8 +12,8 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/json/writer.h"
-#include "model/template/template.h"
 #include "notify/notification.h"
+#include "template/template.h"
 
 #include <stdbool.h>
 #include <stddef.h>

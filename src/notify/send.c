@@ -9,8 +9,8 @@
 #include "base/mem.h"
 #include "base/utf8.h"
 #include "model/duration.h"
-#include "model/template/references.h"
 #include "notify/receivers_config.h"
+#include "template/references.h"
 
 /* ---- rendering ---- */
 

@@ -8,7 +8,7 @@
 #include "base/utf8.h"
 #include "base/yaml/position.h"
 #include "model/config_types.h"
-#include "model/template/template.h"
+#include "template/template.h"
 
 /* ---- Field tables ---- */
 

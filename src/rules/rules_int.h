@@ -10,8 +10,8 @@
 #include "base/lock.h"
 #include "base/map.h"
 #include "base/refcount.h"
-#include "model/template/template.h"
 #include "rules/rules.h"
+#include "template/template.h"
 
 #include <stdatomic.h>
 

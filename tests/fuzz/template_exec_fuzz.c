@@ -1,6 +1,6 @@
 /* Executes arbitrary text as a template with a small data set and tight limits. Execution must end
  * quickly. */
-#include "model/template/template.h"
+#include "template/template.h"
 
 #include <stdint.h>
 

@@ -1,7 +1,7 @@
 /* Fuzzes HTML escaping. The first half of the input is the HTML around an action, and the second
  * half is the value. In no context may the value inject a tag or a quote. Escaping arbitrary text
  * must also be safe. */
-#include "model/template/template.h"
+#include "template/template.h"
 
 #include <stdint.h>
 

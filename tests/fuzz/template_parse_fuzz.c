@@ -1,7 +1,7 @@
 /* Compiles any text. If that succeeds, the code must have the properties that the machine relies on
  * without checking them: jumps stay inside the code, slots inside the frame, and the operand stack
  * between empty and its declared size. */
-#include "model/template/program_int.h"
+#include "template/program_int.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

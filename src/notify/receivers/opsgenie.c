@@ -1,9 +1,9 @@
 /* Opsgenie integration: creates an alert and optionally updates its message and description, or
  * closes the alert. All requests, at most three, are built before the first is sent. They are sent
  * in order, and a failure ends the attempt. */
-#include "model/template/template.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
+#include "template/template.h"
 
 /* ---- Configuration ---- */
 

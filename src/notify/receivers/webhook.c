@@ -1,9 +1,9 @@
 /* Webhook integration: posts the notification data as JSON, or a custom payload, to a URL that may
  * be a template. */
 #include "base/minmax.h"
-#include "model/template/template.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
+#include "template/template.h"
 
 /* ---- Configuration ---- */
 

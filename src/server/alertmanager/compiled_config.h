@@ -13,9 +13,9 @@
 #include "base/fs.h"
 #include "config/config.h"
 #include "dispatch/dispatch.h"
-#include "model/template/template.h"
 #include "notify/pipeline.h"
 #include "server/sender/protocol.h"
+#include "template/template.h"
 
 struct compiled_config {
     struct config *config;

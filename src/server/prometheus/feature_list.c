@@ -5,8 +5,8 @@
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "discovery/discovery_config.h"
-#include "model/template/template.h"
 #include "promql/promql.h"
+#include "template/template.h"
 
 #include <stdlib.h>
 

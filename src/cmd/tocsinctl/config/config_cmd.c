@@ -11,8 +11,8 @@
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
-#include "model/template/template.h"
 #include "notify/default_templates.h"
+#include "template/template.h"
 
 #include <stdio.h>
 #include <unistd.h>

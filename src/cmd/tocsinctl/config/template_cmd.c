@@ -6,9 +6,9 @@
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
-#include "model/template/template.h"
 #include "notify/default_templates.h"
 #include "notify/render_data.h"
+#include "template/template.h"
 
 struct render_flags {
     struct str_list globs;
