@@ -10,7 +10,7 @@
 #include "base/yaml/doc.h"
 #include "config/global_config.h"
 #include "config/sources.h"
-#include "longterm/remote/remote_config.h"
+#include "remote/remote_config.h"
 #include "rules/notifier/alerting_config.h"
 #include "scrape/scrape_config.h"
 

@@ -1,8 +1,8 @@
 /* The binding table and validation of the `tracing` section. */
 #include "config/tracing_config.h"
 
-#include "longterm/remote/remote_config.h"
 #include "model/config_types.h"
+#include "remote/remote_config.h"
 
 static bool client_type_read(struct binding *binding, struct str text, void *out, struct err *err)
 {

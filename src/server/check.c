@@ -13,7 +13,7 @@
 #include "io/os/writable.h"
 #include "io/os/zones.h"
 #include "longterm/objstore/objstore_config.h"
-#include "longterm/remote/sender_io.h"
+#include "remote/sender_io.h"
 #include "server/alertmanager/compiled_config.h"
 #include "server/prometheus/prometheus.h"
 #include "server/prometheus/remote_storage.h"

@@ -8,8 +8,8 @@
 #include "base/url/url.h"
 #include "base/yaml/doc.h"
 #include "io/http_client/http_blocking.h"
-#include "longterm/remote/querier_io.h"
 #include "longterm/storeapi/metadata_apis.h"
+#include "remote/querier_io.h"
 #include "resource/query_context.h"
 
 #define RESPONSE_BYTES_MAX ((size_t)256 << 20)

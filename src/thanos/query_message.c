@@ -2,9 +2,9 @@
 #include "thanos/query_message.h"
 
 #include "base/minmax.h"
-#include "longterm/remote/histogram.h"
 #include "longterm/storeapi/proto.h"
 #include "longterm/storeapi/proto/query.pb-c.h"
+#include "remote/histogram.h"
 
 #define WARNINGS_MAX 20 /* A response may have a warning for every series. */
 

@@ -1,5 +1,5 @@
 /* Fuzzes the election messages that the HA tracker receives from peers. */
-#include "longterm/remote/ha_tracker.h"
+#include "remote/ha_tracker.h"
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,7 +1,7 @@
 /* Fuzzes OTLP ingestion into an in-memory store, as protobuf and as JSON. The first byte selects
  * the name translation strategy and the other options. */
-#include "longterm/remote/receive.h"
 #include "model/storage/memory.h"
+#include "remote/receive.h"
 
 #include <stddef.h>
 #include <stdint.h>

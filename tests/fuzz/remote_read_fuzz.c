@@ -1,7 +1,7 @@
 /* Fuzzes remote read requests on the server, and sample and streamed responses on the client. */
-#include "longterm/remote/read.h"
-#include "longterm/remote/read/client_int.h"
 #include "model/storage/memory.h"
+#include "remote/read.h"
+#include "remote/read/client_int.h"
 
 #include <stddef.h>
 #include <stdint.h>

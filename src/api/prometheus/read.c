@@ -1,6 +1,6 @@
 /* The remote read server. It serves only local storage, not the data that this server reads from
  * other remote read endpoints. */
-#include "longterm/remote/read.h"
+#include "remote/read.h"
 #include "api/prometheus/v1_int.h"
 #include "base/log.h"
 #include "base/mem.h"

@@ -12,7 +12,7 @@
 #include "io/net/addr.h"
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
-#include "longterm/remote/ha_tracker.h"
+#include "remote/ha_tracker.h"
 #include "server/runtime/gossip_options.h"
 
 #define SAVE_MS        1000

@@ -8,7 +8,7 @@
 #ifndef TOCSIN_SERVER_PROMETHEUS_HA_TRACKER_H
 #define TOCSIN_SERVER_PROMETHEUS_HA_TRACKER_H
 
-#include "longterm/remote/receive.h"
+#include "remote/receive.h"
 #include "server/runtime/process.h"
 
 #define HA_SERVICE_GOSSIP_KEY "tocsin.ha"

@@ -3,7 +3,7 @@
 #ifndef TOCSIN_SERVER_PROMETHEUS_REMOTE_STORAGE_H
 #define TOCSIN_SERVER_PROMETHEUS_REMOTE_STORAGE_H
 
-#include "longterm/remote/reader_io.h"
+#include "remote/reader_io.h"
 #include "server/runtime/process.h"
 #include "server/runtime/reload.h"
 

@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "base/version.h"
 #include "io/os/loop_thread.h"
-#include "longterm/remote/sender_io.h"
+#include "remote/sender_io.h"
 
 struct remote_write_service {
     int64_t flush_deadline_ms;

@@ -1,4 +1,4 @@
-/* Runs the remote write sender (longterm/remote/sender_io.h) on its own thread, "remote", and
+/* Runs the remote write sender (remote/sender_io.h) on its own thread, "remote", and
  * notifies it of every TSDB commit. It is started and stopped on the main thread. */
 #ifndef TOCSIN_SERVER_SERVICES_REMOTE_WRITE_H
 #define TOCSIN_SERVER_SERVICES_REMOTE_WRITE_H

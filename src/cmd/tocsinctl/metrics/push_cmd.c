@@ -13,7 +13,7 @@
 #include "cmd/tocsinctl/metrics/exposition_int.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
-#include "longterm/remote/remote_config.h"
+#include "remote/remote_config.h"
 
 #include <math.h>
 #include <poll.h>

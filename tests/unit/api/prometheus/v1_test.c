@@ -8,8 +8,8 @@
 #include "api/prometheus/v1.h"
 #include "lib/assert_values.h"
 #include "lib/fake_memory.h"
-#include "longterm/remote/receive.h"
 #include "model/storage/memory.h"
+#include "remote/receive.h"
 
 #define NOW INT64_C(1700000000000)
 

@@ -1,0 +1,89 @@
+/* Sends one remote write request, and retries it until the endpoint accepts or permanently rejects
+ * it. Transport errors, 5xx responses and, if configured, 429 responses are retried with
+ * exponential backoff or after the delay in Retry-After.
+ *
+ * All functions must be called on the sender thread. The corresponding upstream code is
+ * storage/remote/client.go and sendWriteRequestWithBackoff in queue_manager.go. */
+#ifndef TOCSIN_REMOTE_SEND_POST_IO_H
+#define TOCSIN_REMOTE_SEND_POST_IO_H
+
+#include "base/stopwatch.h"
+#include "io/http_client/http_client.h"
+#include "io/http_client/keepalive_client.h"
+#include "remote/remote_config.h"
+#include "remote/send/auth_io.h"
+
+enum post_end {
+    POST_ACCEPTED,
+    POST_REJECTED,
+    /* The endpoint does not support version 2.0: it returned 415, or 2xx without the headers that
+     * count written samples. */
+    POST_UNSUPPORTED,
+    POST_EMPTY, /* No samples were left to send on a retry. */
+};
+struct post_result {
+    enum post_end end;
+    bool counted;        /* The response reported how much was written. */
+    uint64_t written[3]; /* Samples, histograms and exemplars, in this order. */
+    struct err err;      /* Set if the request was rejected or unsupported. */
+};
+struct post {
+    /* The caller sets the fields from here to `arg`. */
+    struct loop *loop;
+    struct http_client *client;
+    struct str user_agent; /* The same value that `client` sends. */
+    struct remote_auth *auth;
+    const struct remote_write_config *config;
+    struct buf body;
+    bool v2;
+
+    /* Called after a failed attempt, before the backoff. */
+    void (*on_failure)(void *arg, const struct err *why, int64_t pause_ms);
+
+    /* Called before a retry, and may encode the body again. Returns false if nothing is left to
+     * send. */
+    bool (*before_retry)(void *arg);
+
+    /* Called after every attempt with its duration. */
+    void (*on_attempt)(void *arg, double seconds);
+    void (*done)(void *arg, const struct post_result *result);
+    void *arg;
+
+    struct arena arena; /* Holds the headers of the current attempt. */
+    struct http_call call;
+
+    /* The address that the HTTP client reached in the last attempt. The port is 0 if there is none.
+     */
+    struct addr reached;
+    struct keepalive_client *keepalive; /* The keep-alive connection to that address, or NULL. */
+
+    /* The URL that is eligible for the keep-alive connection, and a buffer that holds first the
+     * request and then the response body. */
+    struct buf keepalive_url, keepalive_buf;
+    struct loop_timer timer;
+    struct credential_waiter wait;
+    struct stopwatch watch;
+    unsigned attempt;
+    int64_t pause_ms;
+    bool in_flight;
+    bool connected;  /* The last attempt got a response. */
+    bool redirected; /* The last response through the HTTP client involved a redirect. */
+    bool failing;    /* The last attempt failed, and a retry follows. */
+    bool waiting;    /* The request is waiting for credentials. */
+};
+
+/* Initializes the private fields, which must be zero. Call it once. */
+void post_init(struct post *post);
+
+/* Starts sending post->body. No request may be in flight. `done` is never called before this
+ * function returns. */
+void post_start(struct post *post);
+
+/* Replaces the authentication state. Call it before the previous state is freed. */
+void post_set_auth(struct post *post, struct remote_auth *auth);
+
+/* Cancels the request in flight, if any, without calling `done`. */
+void post_cancel(struct post *post);
+void post_deinit(struct post *post);
+
+#endif

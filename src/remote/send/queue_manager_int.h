@@ -1,0 +1,223 @@
+/* The queue manager reads the WAL for one remote_write entry and distributes the items to shards,
+ * which send them. All functions must be called on the sender thread.
+ *
+ * Invariants:
+ * - FE1: A series always maps to the same shard, and a shard has at most one request in flight. The
+ *   samples of a series therefore arrive in order.
+ * - FE2: The number of shards changes only when all shards are idle and reading has passed
+ *   everything that an earlier process sent.
+ * - FE3: The progress of a shard is the position of its oldest unacknowledged item, or the read
+ *   position if it has none.
+ * - FE4: A request uses the configuration that its shard references. A shard adopts a new
+ *   configuration only between attempts.
+ * - FE5: Shards wait for each other at a timestamp called the horizon, because an endpoint rejects
+ *   samples that are an hour older than its newest one.
+ *
+ * Each shard buffers about queue_config.capacity items in addition to the request in flight. */
+#ifndef TOCSIN_REMOTE_SEND_QUEUE_MANAGER_INT_H
+#define TOCSIN_REMOTE_SEND_QUEUE_MANAGER_INT_H
+
+#include "remote/send/post_io.h"
+#include "remote/send/progress_int.h"
+#include "remote/send/sharding_int.h"
+#include "remote/send/stats_int.h"
+#include "remote/sender_io.h"
+
+struct remote_sender {
+    struct remote_sender_options options;
+    struct http_client *client;
+    struct symtab *texts;
+    struct message_writer writer;
+    struct family_table families;
+    mono_ms families_at;
+    struct sender_stats stats;
+    struct queue_manager **queues;
+    size_t queues_count;
+
+    /* A configuration has been applied, so the progress files were written by this process. */
+    bool applied;
+    struct moving_rate in;
+    struct loop_timer tick, gather;
+    struct loop_call wake;
+
+    /* The remaining fields are shared with the threads that commit samples. */
+    atomic_bool woken, active;
+    _Atomic uint64_t committed_items; /* Items committed since the last rate update. */
+    _Atomic int64_t newest_t;
+};
+
+/* Fetches metadata from the scrape targets again if the table is at least age_ms old. */
+void sender_refresh_families(struct remote_sender *sender, int64_t age_ms);
+
+struct shard {
+    struct queue_manager *manager;
+    size_t number;
+    struct out_batch *first, *last, *sending;
+    size_t batches;                /* The length of the queue from `first` to `last`. */
+    struct message_result message; /* Describes the request in flight. */
+    struct post post;
+    void *owner; /* A reference that keeps post.config alive. */
+    struct stopwatch watch;
+
+    /* The progress saved by an earlier process: the acknowledged position, and the end of its
+     * request in flight. */
+    struct item_position resume, in_flight_end;
+    int64_t newest_t;
+};
+
+/* The state of reading the WAL. */
+struct queue_reader {
+    struct tail *tail;
+    struct tail_batch record;
+    bool has_record;
+    size_t item;                   /* The index of the next item in `record`. */
+    struct tail_position position; /* The position after the last record read. */
+    bool blocked;                  /* Reading has paused until a request ends. */
+    bool resuming;                 /* Reading is before the end of what an earlier process sent. */
+
+    /* A later sample is read only after all earlier items have been sent (FE5). */
+    int64_t horizon;
+    bool at_horizon;
+    struct loop_timer timer; /* Continues reading after a yield or an error. */
+};
+
+/* The measurements from which the number of shards is chosen. See struct sharding_view. */
+struct queue_resharding {
+    struct moving_rate dropped, sent, busy;
+    struct moving_rate expanded; /* The items that conversion to classic histograms adds. */
+    mono_ms sent_at;             /* The end of the last request. */
+    mono_ms not_before;          /* A retry postpones resharding until this time. */
+};
+
+/* The state of the metadata requests of version 1.0. */
+struct queue_metadata {
+    struct post post;
+    void *owner;   /* A reference that keeps post.config alive. */
+    size_t cursor; /* The position in the family table. */
+    size_t count;  /* The number of families in the current request. */
+    struct loop_timer timer;
+};
+
+struct queue_manager {
+    struct remote_sender *sender;
+    const struct remote_write_config *config;
+    void *owner;
+    struct str name, url; /* Owned copies for metrics and log messages. The URL is redacted. */
+    struct str hash;      /* The hash of the configuration, also owned. */
+    struct remote_auth *auth;
+    bool v2;
+    struct series_table series;
+    struct progress_file file;
+    struct queue_stats stats;
+    uint64_t pending[OUT_KINDS];
+    int64_t highest_t, highest_sent_t;
+
+    struct queue_reader reader;
+
+    /* State for sending. */
+    struct shard **shards;
+
+    /* shards_next takes effect as soon as all shards are idle. */
+    size_t shards_count, shards_next;
+    struct out_batch *spare;
+    uint32_t batches_opened;
+    struct loop_timer deadline;
+    bool flushing;
+    mono_ms warned_at;
+
+    struct queue_resharding resharding;
+    struct queue_metadata metadata;
+};
+
+/* Creates a queue manager for a configuration that the caller has checked, and retains `owner`. It
+ * resumes from `before`, or starts at the end of the WAL if `before` has no shards. `path` names
+ * its progress file. name, hash and path are copied. */
+struct queue_manager *queue_manager_new(struct remote_sender *sender,
+                                        const struct remote_write_config *config,
+                                        struct labels external, void *owner, struct str name,
+                                        struct str hash, struct str path, struct progress *before);
+
+/* Switches to a reloaded copy of the same configuration, in which only secrets may differ. */
+void queue_manager_configure(struct queue_manager *manager,
+                             const struct remote_write_config *config, struct labels external,
+                             void *owner);
+void queue_manager_free(struct queue_manager *manager);
+
+/* Reads new WAL records and sends the batches that are due. */
+void queue_manager_pump(struct queue_manager *manager);
+
+/* Updates the rates, decides on resharding and saves progress. Call it every
+ * SHARDING_INTERVAL_MS. */
+void queue_manager_tick(struct queue_manager *manager);
+
+/* Sends batches from now on without waiting for them to fill. */
+void queue_manager_flush(struct queue_manager *manager);
+
+/* Returns whether everything has been sent, except for items held up by failing requests or an
+ * unreadable WAL. */
+bool queue_manager_is_drained(const struct queue_manager *manager);
+
+/* Returns url with its password hidden. The caller frees the result. */
+struct str queue_manager_redact_url(struct str url);
+
+/* ---- shard_io.c ---- */
+
+/* Replaces the shards, which must be idle, with n new ones. `before` is their saved progress, or
+ * NULL. */
+void shards_make(struct queue_manager *manager, size_t n, const struct progress *before);
+void shards_free(struct queue_manager *manager);
+
+/* Returns whether no batch is queued or in flight. */
+bool shards_idle(const struct queue_manager *manager);
+
+/* Sends the batches that are due, arms the timer for the next deadline and updates the gauges. */
+void shards_send_due(struct queue_manager *manager);
+
+/* Passes the new authentication state to the shards after a reload. */
+void shards_configure(struct queue_manager *manager);
+
+/* Returns the shard of a series. The common case of one shard avoids the division. */
+static inline struct shard *shard_of(const struct queue_manager *manager,
+                                     const struct out_series *series)
+{
+    return manager->shards[manager->shards_count > 1 ? series->hash % manager->shards_count : 0];
+}
+
+/* Returns the queued batch that has the newest sample of series, or NULL if that batch has left the
+ * queue. */
+struct out_batch *shard_queued_batch_of(const struct queue_manager *manager,
+                                        const struct out_series *series);
+
+/* Calls out_batch_hold() for all batches that are queued or in flight. */
+void shards_hold(const struct queue_manager *manager, uint32_t segment);
+
+/* Returns the batch for the item at the given position, and opens one if necessary. Returns NULL if
+ * the shard is full. */
+struct out_batch *shard_batch_for(struct shard *shard, struct item_position position);
+
+/* Returns the position of the next item to be read. */
+struct item_position queue_manager_position(const struct queue_manager *manager);
+struct shard_progress shard_progress_of(const struct shard *shard);
+
+/* Returns the progress of all shards. The caller releases it with progress_deinit(). */
+struct progress queue_manager_progress(const struct queue_manager *manager);
+
+/* Rewrites the progress file. A failure is logged. */
+void queue_manager_save(struct queue_manager *manager);
+
+/* Switches post to the current configuration. *owner holds the reference that keeps it alive. */
+void queue_manager_adopt_config(const struct queue_manager *manager, struct post *post,
+                                void **owner);
+
+/* Updates the entries of all shards in the existing progress file. */
+void queue_manager_update_progress(const struct queue_manager *manager);
+
+/* ---- metadata_io.c ---- */
+
+/* These start the periodic metadata requests, update their authentication after a reload, and stop
+ * them. */
+void metadata_start(struct queue_manager *manager);
+void metadata_configure(struct queue_manager *manager);
+void metadata_stop(struct queue_manager *manager);
+
+#endif
