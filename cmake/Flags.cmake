@@ -1,61 +1,61 @@
 # Compiler and linker flags. Suppress a false warning at the place where it occurs.
-add_library(tocsin_flags INTERFACE)
-target_compile_definitions(tocsin_flags INTERFACE _GNU_SOURCE TOCSIN_VERSION="${PROJECT_VERSION}")
-target_include_directories(tocsin_flags INTERFACE ${PROJECT_SOURCE_DIR}/src ${PROJECT_BINARY_DIR}/generated)
-target_compile_options(tocsin_flags INTERFACE
+add_library(tocsin_settings INTERFACE)
+target_compile_definitions(tocsin_settings INTERFACE _GNU_SOURCE TOCSIN_VERSION="${PROJECT_VERSION}")
+target_include_directories(tocsin_settings INTERFACE ${PROJECT_SOURCE_DIR}/src ${PROJECT_BINARY_DIR}/generated)
+target_compile_options(tocsin_settings INTERFACE
   $<$<COMPILE_LANGUAGE:C>:-Wall;-Wextra;-Wconversion;-Wsign-conversion;-Wshadow;-Wstrict-prototypes;-Wmissing-prototypes;-Wcast-qual;-Wpointer-arith;-Wformat=2;-Wvla;-Wundef;-Wdouble-promotion;-Wswitch-enum>
   $<$<COMPILE_LANG_AND_ID:C,Clang>:-Wno-double-promotion;-Wno-string-conversion;-Wno-enum-float-conversion;-Wno-format-nonliteral>
   $<$<COMPILE_LANGUAGE:CXX>:-Wall;-Wextra>
   -fno-omit-frame-pointer -fno-math-errno)
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
-  target_compile_options(tocsin_flags INTERFACE -O2 -g1 -fno-semantic-interposition -fno-plt -fstack-protector-strong -fstack-clash-protection -ffunction-sections -fdata-sections)
+  target_compile_options(tocsin_settings INTERFACE -O2 -g1 -fno-semantic-interposition -fno-plt -fstack-protector-strong -fstack-clash-protection -ffunction-sections -fdata-sections)
   if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
     # For a few hundred bytes, calling libc is faster than gcc's inline `rep movs` and `rep stos`.
-    target_compile_options(tocsin_flags INTERFACE $<$<C_COMPILER_ID:GNU>:-mstringop-strategy=libcall>)
-    target_compile_options(tocsin_flags INTERFACE -fcf-protection)
+    target_compile_options(tocsin_settings INTERFACE $<$<C_COMPILER_ID:GNU>:-mstringop-strategy=libcall>)
+    target_compile_options(tocsin_settings INTERFACE -fcf-protection)
   endif()
-  target_compile_definitions(tocsin_flags INTERFACE _FORTIFY_SOURCE=3)
-  target_link_options(tocsin_flags INTERFACE -Wl,--gc-sections -Wl,-z,relro,-z,now -Wl,--as-needed)
+  target_compile_definitions(tocsin_settings INTERFACE _FORTIFY_SOURCE=3)
+  target_link_options(tocsin_settings INTERFACE -Wl,--gc-sections -Wl,-z,relro,-z,now -Wl,--as-needed)
 else()
   # A test runs once, so optimizing it takes longer than it saves. Such targets set UNOPTIMIZED.
   # With little optimization, gcc warns falsely about uninitialized variables and truncated text.
-  target_compile_options(tocsin_flags INTERFACE $<IF:$<BOOL:$<TARGET_PROPERTY:UNOPTIMIZED>>,-O0,-Og> -g1
+  target_compile_options(tocsin_settings INTERFACE $<IF:$<BOOL:$<TARGET_PROPERTY:UNOPTIMIZED>>,-O0,-Og> -g1
     $<$<C_COMPILER_ID:GNU>:-Wno-maybe-uninitialized;-Wno-format-truncation>)
   # The build links hundreds of test programs, and gold is three times as fast as the default.
   find_program(GOLD_LINKER ld.gold)
   if(GOLD_LINKER)
-    target_link_options(tocsin_flags INTERFACE $<$<C_COMPILER_ID:GNU>:-fuse-ld=gold>)
+    target_link_options(tocsin_settings INTERFACE $<$<C_COMPILER_ID:GNU>:-fuse-ld=gold>)
   endif()
 endif()
 if(NOT CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
   # Match amd64, where the tests run: char is signed, and a * b + c is not fused. Compensated
   # summation depends on the latter.
-  target_compile_options(tocsin_flags INTERFACE -fsigned-char -ffp-contract=off)
+  target_compile_options(tocsin_settings INTERFACE -fsigned-char -ffp-contract=off)
 endif()
 if(TOCSIN_REPRODUCIBLE)
   # gcc 12 passes only the second option to the assembler.
-  target_compile_options(tocsin_flags INTERFACE -ffile-prefix-map=${PROJECT_SOURCE_DIR}=. -fdebug-prefix-map=${PROJECT_SOURCE_DIR}=.)
+  target_compile_options(tocsin_settings INTERFACE -ffile-prefix-map=${PROJECT_SOURCE_DIR}=. -fdebug-prefix-map=${PROJECT_SOURCE_DIR}=.)
 endif()
 if(TOCSIN_SANITIZE)
-  target_compile_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE} -fno-sanitize-recover=all)
-  target_link_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE})
+  target_compile_options(tocsin_settings INTERFACE -fsanitize=${TOCSIN_SANITIZE} -fno-sanitize-recover=all)
+  target_link_options(tocsin_settings INTERFACE -fsanitize=${TOCSIN_SANITIZE})
 endif()
 if(TOCSIN_SANITIZE MATCHES "address" AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   # The sanitizers' tables would need 350,000 relocations at each start of a program.
-  target_link_options(tocsin_flags INTERFACE -no-pie)
+  target_link_options(tocsin_settings INTERFACE -no-pie)
   # A call for each check compiles faster than inline code.
-  target_compile_options(tocsin_flags INTERFACE
+  target_compile_options(tocsin_settings INTERFACE
     $<$<BOOL:$<TARGET_PROPERTY:UNOPTIMIZED>>:--param=asan-instrumentation-with-call-threshold=0>)
 endif()
 if(TOCSIN_COVERAGE)
   # Update counters atomically. gcov derives most counts from others, so an increment lost in a race
   # would report unexecuted lines as covered.
-  target_compile_options(tocsin_flags INTERFACE --coverage -fprofile-update=atomic)
-  target_link_options(tocsin_flags INTERFACE --coverage)
+  target_compile_options(tocsin_settings INTERFACE --coverage -fprofile-update=atomic)
+  target_link_options(tocsin_settings INTERFACE --coverage)
 endif()
 if(TOCSIN_FUZZ)
-  target_compile_options(tocsin_flags INTERFACE -fsanitize=fuzzer-no-link)
+  target_compile_options(tocsin_settings INTERFACE -fsanitize=fuzzer-no-link)
 endif()
 if(TOCSIN_ASSERT_SLOW)
-  target_compile_definitions(tocsin_flags INTERFACE TOCSIN_ASSERT_SLOW=1)
+  target_compile_definitions(tocsin_settings INTERFACE TOCSIN_ASSERT_SLOW=1)
 endif()

@@ -59,7 +59,7 @@ install(FILES ${PROJECT_BINARY_DIR}/tocsinctl.bash DESTINATION ${CMAKE_INSTALL_D
 # The entry point of the release archive. Sanitizers do not support static linking.
 if(NOT TOCSIN_SANITIZE)
   add_executable(launcher deploy/launcher.c)
-  target_link_libraries(launcher PRIVATE tocsin_flags)
+  target_link_libraries(launcher PRIVATE tocsin_settings)
   target_link_options(launcher PRIVATE -static)
 endif()
 
