@@ -15,7 +15,7 @@
 #ifndef TOCSIN_THANOS_ROLE_H
 #define TOCSIN_THANOS_ROLE_H
 
-#include "io/flags/flag.h"
+#include "flags/flag.h"
 #include "io/http/client_config.h"
 #include "server/runtime/memory_budget.h"
 #include "server/runtime/runtime.h"

@@ -11,7 +11,7 @@
 #include "cmd/tocsin/bundle.h"
 #include "cmd/tocsin/roles.h"
 #include "cmd/tocsinctl/ctl.h"
-#include "io/flags/flag.h"
+#include "flags/flag.h"
 #include "io/net/host_plugins.h"
 #include "io/os/crash.h"
 #include "io/os/signals.h"

@@ -21,7 +21,7 @@
 #include "base/json/tree.h"
 #include "base/json/writer.h"
 #include "base/utf8.h"
-#include "io/flags/flag.h"
+#include "flags/flag.h"
 #include "io/http/message.h"
 #include "model/gotime.h"
 #include "model/matcher.h"

@@ -3,7 +3,7 @@
 #define TOCSIN_SERVER_RUNTIME_FLAG_LIST_H
 
 #include "api/api.h"
-#include "io/flags/flag.h"
+#include "flags/flag.h"
 
 /* Returns the flags of a command, sorted by name and allocated in the arena. Secret values are
  * masked. `values` is the struct that the command's flag table has filled in. */

@@ -7,7 +7,7 @@
 #define TOCSIN_SERVER_RUNTIME_OPTIONS_H
 
 #include "base/str.h"
-#include "io/flags/flag.h"
+#include "flags/flag.h"
 
 #include <stdbool.h>
 #include <stdint.h>

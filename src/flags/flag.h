@@ -8,8 +8,8 @@
  * Flags and commands are declared in tables. Each value is stored at its entry's offset in the
  * struct of its command, or in that of the program if the command has none.
  * Strings point into argv or the arena. */
-#ifndef TOCSIN_IO_FLAGS_FLAG_H
-#define TOCSIN_IO_FLAGS_FLAG_H
+#ifndef TOCSIN_FLAGS_FLAG_H
+#define TOCSIN_FLAGS_FLAG_H
 
 #include "base/arena.h"
 #include "base/buf.h"

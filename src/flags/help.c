@@ -6,7 +6,7 @@
  *
  * The terminal page and the man page have the same structure. The functions under "page elements"
  * render one element in either format, and the functions after them decide what a page contains. */
-#include "io/flags/flag.h"
+#include "flags/flag.h"
 
 #include "base/compiler.h"
 #include "base/utf8.h"

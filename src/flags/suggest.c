@@ -4,7 +4,7 @@
  * An unknown name is compared with the valid ones in two ways: by spelling, and by position. A
  * command may exist below another command ("history" for "alert history"), and a flag name may be
  * one part of a longer name ("retention" for "storage.tsdb.retention.time"). */
-#include "io/flags/flag.h"
+#include "flags/flag.h"
 
 #include "base/spelling.h"
 

@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "io/flags/flag.h"
+#include "flags/flag.h"
 
 struct values {
     struct str url;

@@ -6,7 +6,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
-#include "io/flags/flag.h"
+#include "flags/flag.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -4,7 +4,7 @@
  *
  * An @FILE must be smaller than ARGS_FILE_MAX, and at most ARGS_FILES_MAX files are read, including
  * nested ones. */
-#include "io/flags/flag.h"
+#include "flags/flag.h"
 
 #include "base/num.h"
 #include "model/duration.h"
