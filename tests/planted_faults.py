@@ -67,7 +67,7 @@ FAULTS = [
     ),
     (
         "copies: a stale alert is notified",
-        "notify/stages.c",
+        "notify/pipeline/stages.c",
         "if (notify_is_absent(delivery, i)) return ALERT_STALE;",
         "if (notify_is_absent(delivery, i)) return ALERT_FIRING;",
     ),
@@ -91,7 +91,7 @@ FAULTS = [
     ),
     (
         "copies: a resolution from before a restart is never sent",
-        "notify/stages.c",
+        "notify/pipeline/stages.c",
         "ALERT_END_ORIGINAL || may_be_open(entry, alert)",
         "ALERT_END_ORIGINAL",
     ),
@@ -151,13 +151,13 @@ FAULTS = [
     ),
     (
         "deduplication: a partial resolution is not sent",
-        "notify/dedup.c",
+        "notify/pipeline/dedup.c",
         "input->send_resolved && !resolved_logged",
         "false",
     ),
     (
         "deduplication: acknowledged alerts are repeated",
-        "notify/stages.c",
+        "notify/pipeline/stages.c",
         "if (!all_acknowledged(call, delivery))",
         "if (true)",
     ),
@@ -187,7 +187,7 @@ FAULTS = [
     ),
     (
         "escalation: steps start again without the primary receiver",
-        "notify/stages.c",
+        "notify/pipeline/stages.c",
         "flush->select || !state->steps.closed_at",
         "flush->select || !state->postponed_step",
     ),
@@ -211,25 +211,25 @@ FAULTS = [
     ),
     (
         "sender order: an unresponsive peer is not skipped",
-        "notify/turn.c",
+        "notify/pipeline/turn.c",
         "state != SENDER_PEER_READY ||",
         "state == SENDER_PEER_NOT_READY ||",
     ),
     (
         "sender order: a single lost status makes a peer unresponsive",
-        "notify/turn.c",
+        "notify/pipeline/turn.c",
         "peer->missed >= STATUSES_PER_TIMEOUT",
         "peer->missed >= 2",
     ),
     (
         "sender order: attempts overlap",
-        "notify/turn.c",
+        "notify/pipeline/turn.c",
         "if (turn->busy_peers || notify_concurrent_attempt(delivery))",
         "if (false)",
     ),
     (
         "sender order: retries do not take turns",
-        "notify/turn.c",
+        "notify/pipeline/turn.c",
         "if (reports.any_ready && (turn->has_failed ||",
         "if (false && (turn->has_failed ||",
     ),

@@ -24,7 +24,7 @@
 #include "base/url/url.h"
 #include "config/config_int.h"
 #include "config/lint.h"
-#include "notify/pipeline.h"
+#include "notify/pipeline/pipeline.h"
 
 /* ---- receivers ---- */
 

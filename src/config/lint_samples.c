@@ -9,7 +9,7 @@
  * only if it is the same for both numbers. */
 #include "config/lint_samples.h"
 
-#include "notify/render_data.h"
+#include "notify/render/render_data.h"
 
 enum { SEPARATED_PARTS = 8, SEPARATOR_BYTES_MAX = 8, SEPARATED_BYTES_MAX = 4096 };
 

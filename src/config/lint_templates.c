@@ -8,8 +8,8 @@
 
 #include "config/lint_samples.h"
 #include "config/template_files.h"
-#include "notify/default_templates.h"
-#include "notify/render_data.h"
+#include "notify/render/default_templates.h"
+#include "notify/render/render_data.h"
 #include "template/references.h"
 
 #define PROBLEMS_MAX        16  /* For one text. */

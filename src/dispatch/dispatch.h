@@ -1,6 +1,6 @@
 /* The dispatcher handles an alert from its arrival to its notification. It passes the alert to the
  * store, the inhibitor and the aggregation groups, in that order. It keeps one timer per group,
- * starts flushes in the notification pipeline (notify/pipeline.h), and removes resolved
+ * starts flushes in the notification pipeline (notify/pipeline/pipeline.h), and removes resolved
  * alerts from a group after a successful flush.
  *
  *   event, now -> dispatch_step() -> effects (attempts, log records, status, notices), deadline
@@ -37,7 +37,7 @@
 #include "dispatch/outcomes.h"
 #include "dispatch/route.h"
 #include "nflog/nflog.h"
-#include "notify/pipeline.h"
+#include "notify/pipeline/pipeline.h"
 #include "silence/silence.h"
 
 #include <stdatomic.h>

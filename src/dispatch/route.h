@@ -12,7 +12,7 @@
 #include "base/str.h"
 #include "model/labels.h"
 #include "model/matcher.h"
-#include "notify/pipeline.h"
+#include "notify/pipeline/pipeline.h"
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -28,7 +28,7 @@
 #include "io/os/clock_io.h"
 #include "io/os/file_set.h"
 #include "io/smtp_client/smtp_client.h"
-#include "notify/render_data.h"
+#include "notify/render/render_data.h"
 #include "notify/send.h"
 #include "notify/test_report.h"
 

@@ -8,7 +8,7 @@
 
 #include "base/metric.h"
 #include "io/os/loop.h"
-#include "notify/pipeline.h"
+#include "notify/pipeline/pipeline.h"
 
 #include <stddef.h>
 

@@ -8,9 +8,9 @@
 
 #include "base/json/writer.h"
 #include "base/yaml/doc.h"
-#include "notify/message.h"
 #include "notify/receiver.h"
-#include "notify/render_data.h"
+#include "notify/render/message.h"
+#include "notify/render/render_data.h"
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -8,8 +8,8 @@
 #include "base/url/url.h"
 #include "io/smtp/smtp.h"
 #include "lib/cases.h"
-#include "notify/default_templates.h"
 #include "notify/receivers_config.h"
+#include "notify/render/default_templates.h"
 #include "notify/send.h"
 
 #define GROUP_KEY    "{}/{alertname=~\".+\"}:{alertname=\"HighCPU\"}"

@@ -4,8 +4,8 @@
 #include "lib/cases.h"
 #include "lib/page.h"
 #include "model/timezone.h"
-#include "notify/default_templates.h"
-#include "notify/render_data.h"
+#include "notify/render/default_templates.h"
+#include "notify/render/render_data.h"
 
 #include <stdlib.h>
 

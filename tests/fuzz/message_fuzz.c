@@ -2,7 +2,7 @@
  * format. The input is split at zero bytes into the external URL, a receiver name, and then a label
  * value, description, runbook URL and summary for each alert. */
 #include "base/utf8.h"
-#include "notify/message.h"
+#include "notify/render/message.h"
 
 #define ALERTS_MAX 16
 

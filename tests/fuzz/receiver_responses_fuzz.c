@@ -3,8 +3,8 @@
  * followed by a body up to the next zero byte. The last response repeats until the attempt ends. */
 #include "base/log.h"
 #include "lib/send_files.h"
-#include "notify/default_templates.h"
 #include "notify/receivers_config.h"
+#include "notify/render/default_templates.h"
 #include "notify/send.h"
 
 #include <stdint.h>

@@ -1,6 +1,6 @@
 /* Fuzzes the sender status of a peer. A decoded status must survive encoding, and each of its items
  * must be found by its key. */
-#include "notify/sender_status.h"
+#include "notify/pipeline/sender_status.h"
 
 #include <stdlib.h>
 

@@ -5,7 +5,7 @@
 #define TOCSIN_RULES_BACKTEST_REPORT_H
 
 #include "base/map.h"
-#include "notify/pipeline.h"
+#include "notify/pipeline/pipeline.h"
 
 enum backtest_side { SIDE_CURRENT, SIDE_PROPOSED, SIDES };
 

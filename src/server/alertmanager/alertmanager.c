@@ -8,7 +8,7 @@
 #include "base/version.h"
 #include "io/os/clock_io.h"
 #include "io/os/zones.h"
-#include "notify/render_data.h"
+#include "notify/render/render_data.h"
 #include "server/alertmanager/alert_thread.h"
 #include "server/alertmanager/compiled_config.h"
 #include "server/alertmanager/event_recorder.h"

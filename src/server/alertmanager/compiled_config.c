@@ -12,8 +12,8 @@
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
-#include "notify/default_templates.h"
 #include "notify/omitted_texts.h"
+#include "notify/render/default_templates.h"
 
 #define SECRET_FILE_BYTES_MAX (1024 * 1024)
 #define ROLLBACK_FINDINGS_MAX 20 /* Further ones are not logged. */

@@ -13,7 +13,7 @@
 #include "base/fs.h"
 #include "config/config.h"
 #include "dispatch/dispatch.h"
-#include "notify/pipeline.h"
+#include "notify/pipeline/pipeline.h"
 #include "server/sender/protocol.h"
 #include "template/template.h"
 

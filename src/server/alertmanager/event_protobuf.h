@@ -5,7 +5,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-/* Appends the Event message for the JSON of one event, as notify/events.h writes it. Fails
+/* Appends the Event message for the JSON of one event, as notify/pipeline/events.h writes it. Fails
  * with ERR_INVALID if the JSON does not fit the schema, and out then has an incomplete message. May
  * be called on any thread. */
 MUST_CHECK bool event_to_protobuf(struct str json, struct buf *out, struct err *err);

@@ -13,7 +13,7 @@
 #include "io/kafka/kafka_producer.h"
 #include "io/os/loop_thread.h"
 #include "io/os/mailbox.h"
-#include "notify/events.h"
+#include "notify/pipeline/events.h"
 #include "server/alertmanager/event_protobuf.h"
 
 #include <stdio.h>

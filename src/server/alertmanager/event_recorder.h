@@ -1,4 +1,4 @@
-/* Implements the `event_recorder` configuration: it writes events (notify/events.h) to
+/* Implements the `event_recorder` configuration: it writes events (notify/pipeline/events.h) to
  * files, webhooks, Kafka and standard output. It has its own thread, so no output can delay an
  * alert. Events that do not fit into a queue are dropped and counted.
  *

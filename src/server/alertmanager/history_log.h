@@ -14,7 +14,7 @@
 #include "base/fs.h"
 #include "engine/engine.h"
 #include "io/os/loop.h"
-#include "notify/pipeline.h"
+#include "notify/pipeline/pipeline.h"
 
 #define HISTORY_DELAY_MS 200
 

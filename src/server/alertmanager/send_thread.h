@@ -5,7 +5,7 @@
 #ifndef TOCSIN_SERVER_ALERTMANAGER_SEND_THREAD_H
 #define TOCSIN_SERVER_ALERTMANAGER_SEND_THREAD_H
 
-#include "notify/pipeline.h"
+#include "notify/pipeline/pipeline.h"
 #include "server/alertmanager/alert_thread.h"
 #include "server/runtime/process.h"
 #include "server/sender/pool.h"

@@ -8,7 +8,7 @@
 #define TOCSIN_SERVER_SENDER_PROTOCOL_H
 
 #include "base/map.h"
-#include "notify/pipeline.h"
+#include "notify/pipeline/pipeline.h"
 #include "notify/test_report.h"
 #include "server/sender/scheduler.h"
 

@@ -11,7 +11,7 @@
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
-#include "notify/default_templates.h"
+#include "notify/render/default_templates.h"
 #include "template/template.h"
 
 #include <stdio.h>

@@ -6,8 +6,8 @@
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
-#include "notify/default_templates.h"
-#include "notify/render_data.h"
+#include "notify/render/default_templates.h"
+#include "notify/render/render_data.h"
 #include "template/template.h"
 
 struct render_flags {

@@ -4,8 +4,8 @@
 #define TOCSIN_TESTS_UNIT_DISPATCH_NOTIFY_RECEIVERS_DRIVE_H
 
 #include "lib/assert_values.h"
-#include "notify/default_templates.h"
 #include "notify/receivers_config.h"
+#include "notify/render/default_templates.h"
 #include "notify/send.h"
 
 #include <stdio.h>

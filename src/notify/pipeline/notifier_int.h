@@ -1,0 +1,538 @@
+/* Internal structures of the notification pipeline, shared by its source files. A flush processes
+ * one aggregation group and creates one delivery per integration of the receiver. A delivery makes
+ * one or more attempts. Everything here belongs to the alert thread. */
+#ifndef TOCSIN_NOTIFY_PIPELINE_NOTIFIER_INT_H
+#define TOCSIN_NOTIFY_PIPELINE_NOTIFIER_INT_H
+
+#include "base/heap.h"
+#include "base/map.h"
+#include "notify/pipeline/pipeline.h"
+
+#include <sys/queue.h>
+
+enum stage_result {
+    STAGE_PASS, /* Continue with the next stage. */
+    STAGE_END,  /* Nothing is left to send; this counts as success. */
+    STAGE_WAIT, /* Wait for a timer, result or event that is arranged. */
+    STAGE_MORE, /* The budget is exhausted; continue in the next step. */
+};
+
+/* Link in a queue of flushes or deliveries that are ready to run. */
+struct work {
+    struct work *next;
+    bool queued;
+};
+struct work_queue {
+    struct work *first, *last;
+    size_t count;
+};
+
+/* Hashes of the alerts to notify. The log_ lists are in flush order, for the log entry. The
+ * other lists are sorted, for deduplication. */
+struct hash_lists {
+    uint64_t *log_firing, *log_resolved, *firing, *resolved;
+    size_t firing_count, resolved_count;
+};
+
+/* The peer wait counts at most this many positions. An untrusted peer could otherwise announce
+ * hundreds of members and delay every notification. */
+#define POSITION_MAX 8
+
+/* The longest that taking turns delays an attempt beyond the time at which Alertmanager would make
+ * it. The notification guarantee allows five seconds. */
+#define TURN_DELAY_MS_MAX 4000
+
+enum sender_peer_state {
+    SENDER_PEER_UNKNOWN, /* It sends no statuses, so it always keeps its turn. */
+    SENDER_PEER_READY,
+    SENDER_PEER_NOT_READY,    /* It reports that it cannot send, and is skipped. */
+    SENDER_PEER_UNRESPONSIVE, /* It has sent no status for a failover timeout, and is skipped. */
+};
+
+/* One of the first POSITION_MAX + 1 members, which may be this replica. */
+struct sender_peer {
+    struct buf name;
+    enum sender_peer_state state;
+    bool sends_status, differs;  /* See struct sender_member. Both are false for this replica. */
+    unsigned missed;             /* Regular statuses that this replica has sent since the peer's. */
+    int64_t clock_lag_ms;        /* How far its clock is behind the local one. */
+    struct sender_status status; /* The last one. */
+};
+
+/* The state of turn.c. */
+struct sender_order {
+    struct sender_peer *peers;
+    size_t peers_count;
+    size_t position;      /* The index of this replica among all members. */
+    uint32_t generation;  /* Changes when a peer gets another index. */
+    int64_t clock_lag_ms; /* See notifier_clock_lag_ms(). */
+
+    bool ready;
+    mono_ms sent_at, regular_at, extra_at; /* The last status, and the next of either kind. */
+
+    /* Maps the key_hash of a recently failed delivery to an allocated mono_ms, until which
+     * statuses list it. If there are many, each status continues at failed_cursor. */
+    struct map64 failed;
+    size_t failed_cursor;
+};
+
+/* What turn.c knows about the attempts of all replicas for one delivery. */
+struct delivery_turn {
+    size_t position;                   /* The position of this replica when the delivery began. */
+    bool has_failed;                   /* An attempt of this replica has failed or stalled. */
+    unsigned failed_peers, busy_peers; /* One bit for each index in sender_order.peers. */
+    uint32_t generation;               /* The generation to which those indexes refer. */
+    mono_ms handover_until; /* After an attempt, the next replica may start one until then, or 0. */
+    mono_ms entry_due_by;   /* A peer's log entry is expected until this time. */
+
+    /* A peer's log entry has arrived since the first attempt, and these peers had failed before. */
+    bool has_peer_entry;
+    unsigned failed_before_entry;
+};
+
+/* The current or last attempt of a delivery. */
+struct delivery_attempt {
+    uint64_t id;
+    uint32_t number; /* Counts the attempts of the delivery, starting at 1. */
+    bool stalled;    /* See attempt.c. */
+    bool rejected;   /* It has ended with a permanent error. */
+    bool superseded; /* Another delivery has sent, or will send, the same alerts. */
+    mono_ms started_at;
+    struct wire_time started_wall;
+    double unanswered_s; /* Its duration, if it has ended with notify_result.is_unanswered. */
+};
+
+enum health_state { HEALTH_OK, HEALTH_SUSPECT, HEALTH_FAILING };
+
+/* Whether this replica can send to one integration. See health.c. */
+struct integration_health {
+    enum health_state state;
+    struct timer_entry timer;   /* Ends any state but HEALTH_OK. */
+    mono_ms succeeded_at;       /* The end of the last successful attempt. */
+    uint64_t failures_in_a_row; /* Failed attempts of any group. */
+    uint64_t uncounted;         /* The deliveries that peers took over during HEALTH_SUSPECT. */
+
+    /* The time and the metric labels of the last failed attempt. */
+    mono_ms failed_at;
+    const char *integration; /* A static string. */
+    struct buf receiver;
+    enum send_reason reason;
+
+    /* The key_hash and the deadline of the last delivery that ended with a permanent error. */
+    uint64_t rejected_key;
+    mono_ms rejected_deadline;
+    unsigned rejected_peers; /* A bit for each peer that has also failed to send it. */
+};
+
+/* The attempts of all groups to one integration. See load.c. */
+struct integration_load {
+    uint64_t key;      /* Identifies the integration across reloads and replicas. */
+    size_t deliveries; /* The deliveries that point to this struct. */
+    size_t open;       /* Their open attempts. */
+    bool stall_logged;
+
+    bool has_queue;         /* Many attempts were open at once, and some still are. */
+    mono_ms advances_until; /* The last success counts as progress until this time. */
+
+    mono_ms paused_until; /* No retry starts before this time. */
+    struct integration_health health;
+};
+
+/* How mute_action changes a delivery. A zeroed struct changes nothing. */
+struct mute_decision {
+    /* The notification would resolve the group too early. At most the log entry is updated. */
+    bool is_held;
+    const uint64_t *resolved; /* The muted alerts to send as resolved, in ascending order. */
+    size_t resolved_count;
+};
+
+/*    WAITING --> DEDUPLICATING --> READY --> SENDING --> RECORDING --> SUCCEEDED
+ *       ^                                       |
+ *       '--------- the attempt has failed ------'
+ *
+ * notify_delivery_set_state() lists all transitions. */
+enum delivery_state {
+    DELIVERY_WAITING,       /* For this replica's turn, a backoff or a rate limit. */
+    DELIVERY_DEDUPLICATING, /* It consults the log and builds its notification. */
+    DELIVERY_READY,         /* It is about to start an attempt. */
+    DELIVERY_SENDING,       /* Its attempt is open, which means that the result is outstanding. */
+    DELIVERY_RECORDING,     /* It is about to add its log entry. */
+    DELIVERY_SUCCEEDED,     /* It has sent its notification, or none was needed. */
+    DELIVERY_FAILED,
+    DELIVERY_STATES
+};
+
+/* The delivery of one flush to one integration. */
+struct delivery {
+    struct work work;
+    struct timer_entry timer;
+    struct notify_flush *flush;
+    const struct notify_integration *integration;
+    struct str key;    /* Key of the log entry. */
+    uint64_t key_hash; /* sender_key(key). */
+    struct delivery *next_with_key,
+        **prev_with_key; /* List of deliveries with the same key_hash. */
+    enum delivery_state state;
+
+    struct delivery_turn turn;
+    struct delivery_attempt attempt;
+    mono_ms retry_at; /* The end of the backoff after a failure. */
+    uint32_t backoffs;
+
+    struct integration_load *load;
+
+    /* Deduplication has not run yet, or a peer's entry has arrived since it ran. */
+    bool needs_dedup;
+    bool needs_refresh;   /* The alert states are stale and must be read again. */
+    size_t unmuted_count; /* flush->unmuted_count when the hashes were computed. */
+    mono_ms silences_checked_at;
+    bool counted;                  /* Counted in alertmanager_notifications_total. */
+    enum send_reason error_reason; /* Category of last_error. */
+    struct buf last_error;         /* Last error before the deadline; empty if none. */
+    enum notify_reason notify_reason;
+    const struct hash_lists *hashes;
+    struct mute_decision mute;
+
+    /* Timestamp of the log entry that last caused the alert states to be read again. */
+    struct wire_time refreshed_for;
+
+    /* The enum alert_state of each alert of the flush as it was last read, and as it is sent. See
+     * notify_state_seen(). They are NULL if the flush's states apply. */
+    uint8_t *read_states;
+    const uint8_t *states;
+    struct wire_time read_at;
+    struct notification *notification; /* NULL until deduplication has found something to send. */
+    struct wire_time entry_timestamp;  /* Of the log entry for which the notification was built. */
+    size_t build_cursor;               /* The next alert of the flush to add to the notification. */
+    const struct nflog_value *data;    /* Receiver data for the log entry, in the flush's arena. */
+    size_t data_count;
+};
+
+/* Changes the state of a delivery. No other function does. */
+void notify_delivery_set_state(struct delivery *delivery, enum delivery_state state);
+
+/*    NEW --> FILTERING --> DELIVERING --> SUCCEEDED or FAILED
+ *                              '--------> ABANDONED */
+enum flush_state {
+    FLUSH_NEW,
+    FLUSH_FILTERING,  /* The per-flush stages are running. */
+    FLUSH_DELIVERING, /* At least one delivery has not finished. */
+    FLUSH_ABANDONED,  /* It has no owner, and is freed when its open attempts have ended. */
+    FLUSH_SUCCEEDED,
+    FLUSH_FAILED,
+    FLUSH_STATES
+};
+
+struct notify_flush {
+    struct work work;
+    struct timer_entry timer; /* Fires at the deadline. */
+    struct notifier *notifier;
+    LIST_ENTRY(notify_flush) link; /* In notifier.all_flushes. */
+    struct notify_flush *next_done;
+    void *owner;
+    uint64_t state_id;
+    notify_select_fn *select; /* As in the flush's specification. */
+    notify_progress_fn *progress;
+    void *arg;
+
+    /* If `select` is set, the alerts that any log entry of the receiver lists as firing,
+     * in ascending order. */
+    const uint64_t *notified;
+    size_t notified_count;
+    enum flush_state state;
+    struct notify_receivers *receivers;
+    const struct notify_receiver *receiver;
+    struct arena arena;
+    struct str group_key;
+    struct labels group_labels, route_labels;
+    struct notification_origin origin;
+    struct notification_failure failure; /* See notify_flush_failure(). */
+    const struct matchers *matchers;
+    const struct notify_window *active, *mute;
+    size_t active_count, mute_count;
+    int64_t repeat_interval_ms, timeout_ms; /* As in the flush's specification. */
+    struct wire_time tick;
+    mono_ms wait_from; /* When Alertmanager would have begun its peer wait. */
+    mono_ms deadline;
+    struct inhibitor *inhibitor;
+    struct notify_alert *alerts;
+    size_t alerts_count, unmuted_count;
+    size_t stage;  /* Index in notify_flush_stages. */
+    size_t cursor; /* The next alert that the stage processes. */
+    struct str_list muted_by;
+    bool time_stage_ran;
+    bool page_was_rejected;   /* See notify_flush_page_was_rejected(). */
+    bool is_additional;       /* See notify_flush_is_additional(). */
+    struct hash_lists hashes; /* Hashes of the alerts that are not muted. */
+    struct wire_time taken;   /* When the alert states were read. */
+    struct delivery *deliveries;
+    size_t deliveries_count, deliveries_open;
+    struct buf errors; /* Errors of the deliveries, one per line. */
+
+    bool waits_as_costly; /* It is in a queue of struct costly_flushes. */
+    TAILQ_ENTRY(notify_flush) costly_link;
+};
+
+/* The flushes that wait for costly matching against silences (costly.c). */
+TAILQ_HEAD(costly_queue, notify_flush);
+struct costly_flushes {
+    struct costly_queue queues[64];
+    size_t count, next_queue;
+    bool has_turn; /* The running flush came from these queues and may do costly matching. */
+};
+
+/* Initializes a zeroed struct. */
+void notify_costly_init(struct costly_flushes *costly);
+
+/* Add and remove a flush. A repeated call has no effect. */
+void notify_costly_add(struct costly_flushes *costly, struct notify_flush *flush);
+void notify_costly_remove(struct costly_flushes *costly, struct notify_flush *flush);
+
+/* Removes and returns the flush whose turn it is. At least one must be waiting. */
+struct notify_flush *notify_costly_pop(struct costly_flushes *costly);
+
+struct notifier {
+    struct notify_options options;
+    struct alert_store *alerts;
+    struct silencer *silencer;
+    struct nflog *log;
+    struct rng *rng;
+    struct sender_order order;
+    bool settled, held;
+    mono_ms held_from, held_until; /* The last hold. */
+    struct work_queue flushes, deliveries;
+    struct costly_flushes costly;
+
+    /* stall_timers holds the deliveries that have an attempt in flight. */
+    struct timer_heap delivery_timers, flush_timers, stall_timers, health_timers;
+    LIST_HEAD(, notify_flush) all_flushes;
+    struct notify_flush *done, **done_last; /* The finished flushes, oldest first. */
+    struct map64 by_attempt;                /* Attempt ID to struct delivery. */
+    struct map64 by_key;                    /* key_hash to the first delivery with that key. */
+    struct map64 loads;                     /* Its key to struct integration_load. */
+    struct map64 rejections;                /* Its rejected_key to struct integration_health. */
+    uint64_t last_attempt;
+    struct arena scratch; /* Reset before each step of a flush or delivery. */
+    struct buf text;
+    struct notify_stats stats;
+};
+
+/* Arguments common to all stages. A stage subtracts its work from *budget. The unit is the cost of
+ * one alert without expensive matchers. */
+struct stage_call {
+    struct notifier *notifier;
+    mono_ms now;
+    struct wire_time wall;
+    size_t *budget;
+    struct notify_out *out;
+};
+
+/* The stages that run once per flush, in their order. NULL ends the list. */
+typedef enum stage_result flush_stage_fn(struct stage_call *call, struct notify_flush *flush);
+extern flush_stage_fn *const notify_flush_stages[];
+
+/* The stage that a delivery runs in each state, and its state after STAGE_PASS. */
+struct delivery_stage {
+    enum stage_result (*run)(struct stage_call *call, struct delivery *delivery);
+    enum delivery_state next;
+};
+extern const struct delivery_stage notify_delivery_stages[DELIVERY_STATES];
+
+/* Returns a deep copy of n receiver data values, allocated in the arena. */
+const struct nflog_value *notify_data_copy(struct arena *arena, const struct nflog_value *data,
+                                           size_t n);
+
+/* Returns the state in which the delivery sends alert i of its flush, or ALERT_STALE if it
+ * leaves the alert out. */
+enum alert_state notify_state_seen(const struct delivery *delivery, size_t i);
+
+/* Returns true if alert i was stale or forgotten when the delivery last read it. */
+bool notify_is_absent(const struct delivery *delivery, size_t i);
+
+/* Sets alert->end from the slot of an alert that is resolved at `now`. */
+void notify_read_end(const struct notifier *notifier, struct wire_time now,
+                     struct notify_alert *alert);
+
+/* Sets resolution_held for the alerts that the integration of the delivery has as firing. */
+void notify_hold_open_alerts(struct stage_call *call, const struct delivery *delivery);
+
+/* Returns true if the log entry already covers everything that the attempt in flight sends. */
+bool notify_is_superseded(struct stage_call *call, struct delivery *delivery);
+
+struct event_alert;
+
+/* Describes the alerts of a delivery for the event recorder, and returns their number. `out` must
+ * have room for all alerts of the flush, and borrows from them. */
+size_t notify_list_event_alerts(const struct delivery *delivery, struct event_alert *out);
+
+/* Appends a notice about the flush to out. delivery may be NULL. The strings are copied. */
+void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
+                   const struct notify_flush *flush, const struct delivery *delivery,
+                   struct str err);
+
+/* Sorts v in ascending order in linear time, keeping duplicates. Allocates up to n words in
+ * scratch. */
+void notify_sort_hashes(struct arena *scratch, uint64_t *v, size_t n);
+
+/* Returns true if hash is one of n hashes in ascending order. */
+bool notify_has_hash(const uint64_t *sorted, size_t n, uint64_t hash);
+
+/* Returns the timestamp of the log entry for key, or WIRE_TIME_ZERO if there is none. */
+static inline struct wire_time notify_entry_time(const struct notifier *notifier, struct str key)
+{
+    struct wire_time t;
+    return nflog_timestamp(notifier->log, key, &t) ? t : WIRE_TIME_ZERO;
+}
+
+/* Reports the progress of a delivery to the owner of its flush. */
+static inline void notify_report_progress(const struct notify_flush *flush,
+                                          enum notify_progress progress)
+{
+    if (flush->progress && flush->owner)
+        flush->progress(flush->arg, flush->owner, progress);
+}
+
+/* Appends work to the queue unless it is already queued. */
+void notify_work_push(struct work_queue *queue, struct work *work);
+
+/* Queues every unfinished delivery with this key that has no attempt in flight. */
+void notify_wake_deliveries(struct notifier *notifier, uint64_t key_hash);
+
+/* Queues every unfinished flush and delivery that has no attempt in flight. */
+void notify_wake_all(struct notifier *notifier);
+
+/* ---- Resolutions of muted alerts (mute_action.c) ---- */
+
+/* Returns true if the receiver is owed the resolution of an alert. The lists must be sorted. */
+bool notify_is_open(const struct nflog_entry *entry, uint64_t hash);
+
+/* Returns true if the flush needs deliveries even if all of its alerts are muted. */
+bool notify_mute_action_applies(const struct notify_flush *flush);
+
+/* Revises *reason, which is the reason to notify without mute_action, and marks the alerts whose
+ * resolution has to wait. The lists of entry must be sorted. The result is valid as long as the
+ * scratch arena. */
+struct mute_decision notify_mute_action_decide(struct stage_call *call,
+                                               const struct delivery *delivery,
+                                               const struct nflog_entry *entry,
+                                               enum notify_reason *reason);
+
+/* Copies a decision to the delivery, and discards a notification that was built for another. */
+void notify_mute_action_adopt(struct delivery *delivery, struct mute_decision decision);
+
+/* Sets the resolved and unresolved alerts of the entry that is about to replace `previous`, whose
+ * lists must be sorted. See nflog_entry_set_unordered() for is_unordered. The new lists are in the
+ * scratch arena. */
+void notify_mute_action_record(struct stage_call *call, const struct delivery *delivery,
+                               const struct nflog_entry *previous, bool is_unordered,
+                               struct nflog_entry *entry);
+
+/* ---- Taking turns (turn.c) ---- */
+
+/* Replaces the table of peers, and keeps the status of those that remain. */
+void notify_turn_set_members(struct notifier *notifier, mono_ms now,
+                             const struct sender_members *members);
+void notify_turn_deinit(struct sender_order *order);
+
+/* Asserts the invariants of the sender order. */
+void notify_turn_check(const struct sender_order *order);
+
+/* Broadcasts this replica's status if it is due, and finds the peers that have stopped doing so. */
+void notify_turn_step(struct stage_call *call);
+
+/* Schedules an additional status. */
+void notify_turn_announce(struct notifier *notifier);
+
+/* The first function reports to the peers that an attempt has failed or stalled. The second stops
+ * reporting any failure for a log entry. */
+void notify_turn_failed(struct stage_call *call, struct delivery *delivery);
+void notify_turn_clear_failure(struct notifier *notifier, uint64_t key_hash);
+
+/* Returns the peer wait for a position in the cluster. */
+int64_t notify_peer_wait_ms(const struct notifier *notifier, size_t position);
+
+/* Returns when Alertmanager would make the first attempt. */
+mono_ms notify_scheduled_time(const struct delivery *delivery);
+
+/* Returns when the delivery may make its next attempt. It is woken when that time changes. */
+mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery);
+
+/* Returns true if a peer would take over as soon as this replica reported a failure. */
+bool notify_turn_has_ready_peer(const struct sender_order *order);
+
+/* Returns true if failed_peers has the bit of every peer that can have sent a notification within
+ * waited_ms of its flush. */
+bool notify_turn_all_peers_failed(const struct notifier *notifier, unsigned failed_peers,
+                                  int64_t waited_ms);
+
+/* ---- Attempts (attempt.c) ---- */
+
+/* Opens a new attempt and starts its stall timer. The caller emits the NOTIFY_ATTEMPT effect. */
+void notify_attempt_start(struct stage_call *call, struct delivery *delivery);
+
+/* Checks whether the open attempt has stalled, and withdraws it if a peer has sent the same
+ * alerts. */
+void notify_attempt_step(struct stage_call *call, struct delivery *delivery);
+
+/* Closes the open attempt. The delivery is then DELIVERY_RECORDING or DELIVERY_WAITING. */
+void notify_attempt_end(struct stage_call *call, struct delivery *delivery,
+                        const struct notify_result *result);
+
+/* Returns true if the last attempt started before the scheduled time. */
+bool notify_attempt_was_early(const struct delivery *delivery);
+
+/* Returns a local delivery whose attempt for the same log entry is open and has not stalled, or
+ * NULL. It belongs to an abandoned flush or a sibling route. */
+struct delivery *notify_concurrent_attempt(const struct delivery *delivery);
+
+/* ---- Queues and rate limits (load.c) ---- */
+
+/* Set delivery->load, and give it up before the delivery is freed. */
+void notify_load_attach(struct delivery *delivery);
+void notify_load_detach(struct delivery *delivery);
+
+/* Ends all pauses, and frees the records that have neither a delivery nor a health timer. */
+void notify_load_reset_all(struct notifier *notifier);
+
+/* Returns true if the integration has a queue of attempts, of which one has succeeded recently. */
+bool notify_load_queue_advances(const struct integration_load *load, mono_ms now);
+
+/* Count an attempt. A result with retry_after_ms pauses the retries of the integration. */
+void notify_load_attempt_started(struct delivery *delivery);
+void notify_load_attempt_ended(struct stage_call *call, const struct delivery *delivery,
+                               const struct notify_result *result);
+
+/* ---- Failures that a peer covers (health.c) ---- */
+
+/* Notes the result of an attempt. */
+void notify_health_attempt_ended(struct stage_call *call, const struct delivery *delivery,
+                                 const struct notify_result *result);
+
+/* Notes that a delivery has ended without an error, possibly because a peer has sent it. */
+void notify_health_delivery_ended(struct stage_call *call, const struct delivery *delivery);
+
+/* The first function notes a delivery that ends with a permanent error, which the caller counts.
+ * The others check whether a peer's failure or log entry belongs to such a delivery. */
+void notify_health_rejected(struct notifier *notifier, const struct delivery *delivery);
+void notify_health_peer_failed(struct notifier *notifier, uint64_t key_hash, size_t position);
+void notify_health_entry_merged(struct notifier *notifier, uint64_t key_hash);
+
+/* Ends the states whose timers have expired. */
+void notify_health_step(struct stage_call *call);
+
+/* Frees what the struct owns. Its timer must not be armed. */
+void notify_health_deinit(struct notifier *notifier, struct integration_health *health);
+
+/* ---- Metrics (metrics.c) ---- */
+
+/* Counts failed notifications whose deliveries no longer exist. */
+void notify_count_failures(struct notifier *notifier, struct str integration, struct str receiver,
+                           enum send_reason reason, uint64_t count);
+
+void notify_count_notification(struct notifier *notifier, const struct delivery *delivery);
+void notify_count_failed(struct notifier *notifier, const struct delivery *delivery,
+                         enum send_reason reason);
+void notify_count_attempt(struct notifier *notifier, const struct delivery *delivery,
+                          const struct notify_result *result);
+
+#endif

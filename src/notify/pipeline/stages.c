@@ -1,0 +1,1102 @@
+/* The stages of the notification pipeline, and the table that orders them.
+ *
+ * A per-flush stage processes flush->alerts from flush->cursor and can stop when the budget is
+ * exhausted. Per-delivery stages are short, except for hashing and building the notification, which
+ * are charged to the budget per alert.
+ *
+ * Invariants:
+ * - T1: The stages up to "silence" only set `muted`. The set of alerts to notify is known once they
+ *   have passed.
+ * - T2: An attempt always directly follows a positive decision of "dedup". A delivery that has
+ *   waited for anything passes through that stage again.
+ * - T3: Only "record" adds a log entry, and only after a success. Skipping an acknowledged repeat
+ *   only extends an entry's expiry. */
+#include "notify/pipeline/notifier_int.h"
+
+#include "base/minmax.h"
+#include "model/matcher_effort.h"
+#include "silence/ack.h"
+
+/* Number of alerts added to a notification per step, which takes about 0.5 ms. Deduplication runs
+ * again between steps. */
+static const size_t BUILD_SLICE = 8192;
+
+/* Maximum number of silences per alert for which an event is recorded. */
+enum { SILENCE_EVENTS_MAX = 16 };
+
+/* A delivery that has waited this long checks the silences again. */
+enum { SILENCES_AGE_MS = 1000 };
+
+/* Copying or comparing this many items costs as much of the budget as matching one alert. */
+enum { CHEAP_ITEMS_PER_ALERT = 4 };
+
+static void spend_budget(struct stage_call *call, size_t n)
+{
+    *call->budget -= min_size(n, *call->budget);
+}
+
+/* ---- Per flush ---- */
+
+/* Waits until the cluster has settled and the pipeline is not held. notifier_set_peers() and
+ * notifier_hold() wake the flush; the deadline ends the wait. */
+static enum stage_result stage_settle(struct stage_call *call, struct notify_flush *flush)
+{
+    (void)flush;
+    bool ready = call->notifier->settled && !call->notifier->held;
+    return ready ? STAGE_PASS : STAGE_WAIT;
+}
+
+/* Sets flush->notified from the log entries of all integrations. */
+static void read_notified(struct stage_call *call, struct notify_flush *flush)
+{
+    uint64_t *hashes = NULL;
+    size_t count = 0, capacity = 0;
+    for (size_t i = 0; i < flush->receiver->n; i++) {
+        const struct notify_integration *integration = &flush->receiver->v[i];
+        buf_reset(&call->notifier->text);
+        nflog_key_write(&call->notifier->text, flush->group_key,
+                        &(struct nflog_receiver){ flush->receiver->name, str_c(integration->name),
+                                                  integration->idx });
+
+        /* Check for the entry first, because a query that finds nothing is counted as an error. */
+        const struct str key = buf_view(&call->notifier->text);
+        struct nflog_entry entry;
+        if (!nflog_timestamp(call->notifier->log, key, &entry.timestamp) ||
+            !nflog_query(call->notifier->log, &call->notifier->scratch, key, &entry) ||
+            entry.firing_count == 0)
+            continue;
+
+        ARENA_RESERVE(&flush->arena, hashes, capacity, count + entry.firing_count);
+        memcpy(hashes + count, entry.firing, entry.firing_count * sizeof *hashes);
+        count += entry.firing_count;
+    }
+
+    notify_sort_hashes(&call->notifier->scratch, hashes, count);
+    flush->notified = hashes;
+    flush->notified_count = count;
+    spend_budget(call, count / CHEAP_ITEMS_PER_ALERT);
+}
+
+static bool was_notified(const struct notify_flush *flush, uint64_t hash)
+{
+    return notify_has_hash(flush->notified, flush->notified_count, hash);
+}
+
+bool notify_flush_was_notified(const struct notify_flush *flush, const struct alert_slot *slot)
+{
+    return was_notified(flush, slot->value->nflog_hash);
+}
+
+static bool is_selected(const struct notify_flush *flush, const struct alert_slot *slot)
+{
+    return !flush->select || !flush->owner || flush->select(flush->arg, flush->owner, slot);
+}
+
+/* Leaves an alert out of the flush of an escalation step or a fallback, unless it is due (selected)
+ * or the receiver last got it as firing. If the log has nflog_no_alert, it is unknown what the
+ * receiver got last, so every resolved alert stays. */
+static void apply_selection(const struct stage_call *call, struct notify_flush *flush,
+                            struct notify_alert *alert)
+{
+    if (alert->muted || is_selected(flush, alert->slot) ||
+        was_notified(flush, alert->slot->value->nflog_hash) ||
+        (was_notified(flush, nflog_no_alert) &&
+         alert_slot_state(alert->slot, call->wall) == ALERT_RESOLVED))
+        return;
+    alert->muted = true;
+    flush->unmuted_count--;
+}
+
+static enum stage_result stage_select(struct stage_call *call, struct notify_flush *flush)
+{
+    if (!flush->select)
+        return STAGE_PASS;
+    if (flush->cursor == 0)
+        read_notified(call, flush);
+
+    /* Each call advances, so that the log is read only once. */
+    do {
+        apply_selection(call, flush, &flush->alerts[flush->cursor]);
+        flush->cursor++;
+        if (flush->cursor == flush->alerts_count)
+            break;
+        spend_budget(call, 1);
+    } while (*call->budget > 0);
+    if (flush->cursor < flush->alerts_count)
+        return STAGE_MORE;
+    return flush->unmuted_count ? STAGE_PASS : STAGE_END;
+}
+
+static void mute_alert(struct notify_flush *flush, struct notify_alert *alert,
+                       struct counter *suppressed)
+{
+    ASSERT(!alert->muted && flush->unmuted_count > 0);
+    alert->muted = true;
+    alert->slot->mark = ALERT_SUPPRESSED;
+    flush->unmuted_count--;
+    counter_add(suppressed, 1);
+}
+
+enum mute_result { NOT_MUTED, MUTED, MUTE_UNFINISHED };
+
+/* Mutes the remaining alerts that is_muted selects. Returns STAGE_MORE if the budget runs
+ * out, STAGE_WAIT if the flush must wait for costly matching, and STAGE_END if no alert remains. */
+static enum stage_result filter_alerts(struct stage_call *call, struct notify_flush *flush,
+                                       struct counter *suppressed,
+                                       enum mute_result (*is_muted)(struct stage_call *call,
+                                                                    struct notify_flush *flush,
+                                                                    struct alert_slot *slot))
+{
+    ASSERT(!flush->deliveries && !flush->hashes.firing); /* T1 */
+
+    for (; flush->cursor < flush->alerts_count; flush->cursor++) {
+        if (*call->budget == 0)
+            return STAGE_MORE;
+        --*call->budget;
+        struct notify_alert *alert = &flush->alerts[flush->cursor];
+        if (alert->muted)
+            continue;
+        const enum mute_result result = is_muted(call, flush, alert->slot);
+        if (result == MUTE_UNFINISHED) {
+            notify_costly_add(&call->notifier->costly, flush);
+            return STAGE_WAIT;
+        }
+        if (result == MUTED)
+            mute_alert(flush, alert, suppressed);
+        else
+            alert->slot->mark = ALERT_ACTIVE;
+    }
+
+    return flush->unmuted_count ? STAGE_PASS : STAGE_END;
+}
+
+static enum mute_result is_inhibited(struct stage_call *call, struct notify_flush *flush,
+                                     struct alert_slot *slot)
+{
+    struct event_lines *events = call->notifier->options.events;
+    fingerprint by;
+    uint64_t steps_before = inhibitor_steps(flush->inhibitor);
+    bool muted = inhibitor_mutes(flush->inhibitor, call->wall, slot);
+    spend_budget(call,
+                 (inhibitor_steps(flush->inhibitor) - steps_before) / MATCHER_STEPS_PER_ALERT);
+    if (muted && events && inhibitor_query(flush->inhibitor, call->wall, slot, &by))
+        events_inhibition_muted(events, call->wall,
+                                inhibitor_rule(flush->inhibitor, call->wall, slot), slot->value,
+                                by);
+    return muted ? MUTED : NOT_MUTED;
+}
+
+static enum stage_result stage_inhibit(struct stage_call *call, struct notify_flush *flush)
+{
+    return filter_alerts(call, flush, &call->notifier->stats.suppressed_inhibition, is_inhibited);
+}
+
+static enum mute_result is_silenced(struct stage_call *call, struct notify_flush *flush,
+                                    struct alert_slot *slot)
+{
+    struct event_lines *events = call->notifier->options.events;
+    struct str ids[SILENCE_EVENTS_MAX];
+    uint64_t steps_before = silencer_steps(call->notifier->silencer);
+    size_t n = silencer_query(call->notifier->silencer, call->wall, slot, ids,
+                              events ? SILENCE_EVENTS_MAX : 0);
+    spend_budget(call, (silencer_steps(call->notifier->silencer) - steps_before) /
+                           MATCHER_STEPS_PER_ALERT);
+    (void)flush;
+    if (n == SILENCER_UNFINISHED)
+        return MUTE_UNFINISHED;
+    for (size_t i = 0; events && i < n && i < SILENCE_EVENTS_MAX; i++)
+        events_silence_muted(events, call->wall, silencer_get(call->notifier->silencer, ids[i]),
+                             slot->value);
+    return n > 0 ? MUTED : NOT_MUTED;
+}
+
+/* Like is_silenced(), but leaves costly matching to the turn of the flush (costly.c). */
+static enum mute_result is_silenced_in_turn(struct stage_call *call, struct notify_flush *flush,
+                                            struct alert_slot *slot)
+{
+    if (!call->notifier->costly.has_turn &&
+        silencer_query_is_costly(call->notifier->silencer, slot))
+        return MUTE_UNFINISHED;
+    notify_costly_remove(&call->notifier->costly, flush);
+    return is_silenced(call, flush, slot);
+}
+
+static enum stage_result stage_silence(struct stage_call *call, struct notify_flush *flush)
+{
+    return filter_alerts(call, flush, &call->notifier->stats.suppressed_silence,
+                         is_silenced_in_turn);
+}
+
+size_t notify_window_count_matches(const struct notify_window *window, struct wire_time t)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < window->n; i++)
+        if (time_interval_contains(&window->v[i], t.s))
+            count++;
+    return count;
+}
+
+enum notify_schedule_state notify_schedule_at(struct notify_schedule schedule, struct wire_time t,
+                                              struct arena *arena, struct str_list *names)
+{
+    bool is_inactive = schedule.active_count > 0;
+    for (size_t i = 0; is_inactive && i < schedule.active_count; i++)
+        is_inactive = !notify_window_count_matches(&schedule.active[i], t);
+
+    const struct notify_window *windows = is_inactive ? schedule.active : schedule.mute;
+    struct str *listed = NULL;
+    size_t count = 0, capacity = 0;
+    for (size_t i = 0; i < (is_inactive ? schedule.active_count : schedule.mute_count); i++) {
+        const size_t end = count + (is_inactive ? 1 : notify_window_count_matches(&windows[i], t));
+        if (names && end > count)
+            ARENA_RESERVE(arena, listed, capacity, end);
+        for (; count < end; count++)
+            if (names)
+                listed[count] = arena_str(arena, windows[i].name);
+    }
+
+    if (names)
+        *names = (struct str_list){ listed, count };
+    if (is_inactive)
+        return SCHEDULE_INACTIVE;
+    return count > 0 ? SCHEDULE_MUTED : SCHEDULE_OPEN;
+}
+
+/* Applies the route's time intervals at the scheduled flush time. */
+static enum stage_result stage_time(struct stage_call *call, struct notify_flush *flush)
+{
+    ASSERT(flush->muted_by.n == 0 &&
+           flush->unmuted_count > 0); /* Otherwise the flush would have ended. */
+    flush->time_stage_ran = true;
+
+    const struct notify_schedule schedule = { flush->active, flush->mute, flush->active_count,
+                                              flush->mute_count };
+    const enum notify_schedule_state state =
+        notify_schedule_at(schedule, flush->tick, &flush->arena, &flush->muted_by);
+    if (state == SCHEDULE_OPEN)
+        return STAGE_PASS;
+    counter_add(state == SCHEDULE_INACTIVE ? &call->notifier->stats.suppressed_active_time
+                                           : &call->notifier->stats.suppressed_mute_time,
+                flush->unmuted_count);
+    return STAGE_END;
+}
+
+static void lists_init(struct hash_lists *hashes, struct arena *arena, size_t n)
+{
+    uint64_t **lists[] = { &hashes->firing, &hashes->resolved, &hashes->log_firing,
+                           &hashes->log_resolved };
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++)
+        *lists[i] = arena_alloc_array(arena, n, sizeof(uint64_t));
+}
+
+static void lists_add(struct hash_lists *hashes, enum alert_state state, uint64_t hash)
+{
+    if (state == ALERT_FIRING) {
+        hashes->log_firing[hashes->firing_count] = hash;
+        hashes->firing[hashes->firing_count++] = hash;
+    } else if (state == ALERT_RESOLVED) {
+        hashes->log_resolved[hashes->resolved_count] = hash;
+        hashes->resolved[hashes->resolved_count++] = hash;
+    }
+}
+
+static void lists_sort(struct hash_lists *hashes, struct arena *scratch)
+{
+    notify_sort_hashes(scratch, hashes->firing, hashes->firing_count);
+    notify_sort_hashes(scratch, hashes->resolved, hashes->resolved_count);
+}
+
+/* Collects the hashes of the remaining alerts, which all deliveries initially share. */
+static enum stage_result stage_hash(struct stage_call *call, struct notify_flush *flush)
+{
+    if (!flush->hashes.firing)
+        lists_init(&flush->hashes, &flush->arena, flush->unmuted_count);
+
+    for (; flush->cursor < flush->alerts_count; flush->cursor++) {
+        if (*call->budget == 0)
+            return STAGE_MORE;
+        --*call->budget;
+        const struct notify_alert *alert = &flush->alerts[flush->cursor];
+        if (!alert->muted)
+            lists_add(&flush->hashes, alert->state, alert->slot->value->nflog_hash);
+    }
+
+    ASSERT(flush->hashes.firing_count + flush->hashes.resolved_count <=
+           flush->unmuted_count); /* T1 */
+    lists_sort(&flush->hashes, &call->notifier->scratch);
+    return STAGE_PASS;
+}
+
+/* ---- Per integration ---- */
+
+static const uint64_t *sorted_copy(struct arena *arena, const uint64_t *v, size_t n)
+{
+    uint64_t *copy = arena_alloc_array(arena, n, sizeof *copy);
+    if (n)
+        memcpy(copy, v, n * sizeof *v);
+    notify_sort_hashes(arena, copy, n);
+    return copy;
+}
+
+/* Reads the log entry of the delivery, with sorted hash lists in the scratch arena. If there is
+ * none, returns false and sets *entry to an empty entry. */
+static bool read_entry(struct stage_call *call, const struct delivery *delivery,
+                       struct nflog_entry *entry)
+{
+    *entry = (struct nflog_entry){ .timestamp = WIRE_TIME_ZERO };
+    bool has_entry =
+        nflog_query(call->notifier->log, &call->notifier->scratch, delivery->key, entry);
+    entry->firing = sorted_copy(&call->notifier->scratch, entry->firing, entry->firing_count);
+    entry->resolved = sorted_copy(&call->notifier->scratch, entry->resolved, entry->resolved_count);
+    if (delivery->integration->resolves_muted)
+        entry->unresolved =
+            sorted_copy(&call->notifier->scratch, entry->unresolved, entry->unresolved_count);
+    else
+        entry->unresolved_count = 0;
+    return has_entry;
+}
+
+enum alert_state notify_state_seen(const struct delivery *delivery, size_t i)
+{
+    return delivery->states ? (enum alert_state)delivery->states[i]
+                            : delivery->flush->alerts[i].state;
+}
+
+static bool is_omitted(const struct delivery *delivery, size_t i)
+{
+    return notify_state_seen(delivery, i) == ALERT_STALE;
+}
+
+/* Returns true if alert i is muted, and mute_action does not add its resolution to the delivery. */
+static bool stays_muted(const struct delivery *delivery, size_t i)
+{
+    const struct notify_alert *alert = &delivery->flush->alerts[i];
+    return alert->muted && !(notify_state_seen(delivery, i) == ALERT_RESOLVED &&
+                             notify_has_hash(delivery->mute.resolved, delivery->mute.resolved_count,
+                                             alert->slot->value->nflog_hash));
+}
+
+size_t notify_list_event_alerts(const struct delivery *delivery, struct event_alert *out)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < delivery->flush->alerts_count; i++) {
+        const struct notify_alert *alert = &delivery->flush->alerts[i];
+        const bool muted = stays_muted(delivery, i);
+        if (!muted && is_omitted(delivery, i))
+            continue;
+        const enum alert_state state = muted ? alert->state : notify_state_seen(delivery, i);
+        out[count++] = (struct event_alert){ .alert = alert->slot->value,
+                                             .ends_at = alert->slot->ends_at,
+                                             .resolved = state == ALERT_RESOLVED,
+                                             .muted = muted };
+    }
+    return count;
+}
+
+/* Applies silences that were created after the flush began. Retries do not, as in Alertmanager: a
+ * silence that ended before the receiver recovered would cost the page. */
+static void apply_new_silences(struct stage_call *call, struct delivery *delivery)
+{
+    struct notify_flush *flush = delivery->flush;
+    if (delivery->attempt.number > 0 ||
+        mono_before(call->now, mono_add(delivery->silences_checked_at, SILENCES_AGE_MS)))
+        return;
+
+    /* The delivery does not wait for more than one slice of matching. After that, only the matches
+     * that silencer_step() has found so far apply. */
+    const uint64_t steps_end = silencer_steps(call->notifier->silencer) + MATCHER_SLICE_STEPS;
+    for (size_t i = 0; i < flush->alerts_count; i++) {
+        struct notify_alert *alert = &flush->alerts[i];
+        if (alert->muted)
+            continue;
+        enum mute_result result = MUTE_UNFINISHED;
+        if (silencer_steps(call->notifier->silencer) < steps_end)
+            result = is_silenced(call, flush, alert->slot);
+        if (result == MUTED ||
+            (result == MUTE_UNFINISHED &&
+             silencer_query_cached(call->notifier->silencer, call->wall, alert->slot, /*ids=*/NULL,
+                                   /*ids_max=*/0) > 0))
+            mute_alert(flush, alert, &call->notifier->stats.suppressed_silence);
+    }
+    delivery->silences_checked_at = call->now;
+    spend_budget(call, flush->alerts_count);
+}
+
+/* Leaves out the alerts that are no longer selected, for example after an acknowledgement. */
+static void apply_new_selection(struct stage_call *call, struct notify_flush *flush)
+{
+    if (!flush->select)
+        return;
+    for (size_t i = 0; i < flush->alerts_count; i++)
+        apply_selection(call, flush, &flush->alerts[i]);
+    spend_budget(call, flush->alerts_count / CHEAP_ITEMS_PER_ALERT);
+}
+
+/* Returns when the notification of an entry was sent, by the local clock. A time in the future is
+ * not trusted and gives 0, so the entry counts as older than any report. */
+static wall_ms logged_at(const struct stage_call *call, const struct nflog_entry *entry)
+{
+    const wall_ms at = nflog_entry_local_time(entry, call->notifier->order.clock_lag_ms);
+    return at <= wire_time_to_ms(call->wall) ? at : 0;
+}
+
+static bool is_listed(const struct nflog_entry *entry, const struct notify_alert *alert)
+{
+    return notify_has_hash(entry->firing, entry->firing_count, alert->slot->value->nflog_hash);
+}
+
+static enum alert_state read_state(const struct delivery *delivery, size_t i)
+{
+    return delivery->read_states ? (enum alert_state)delivery->read_states[i]
+                                 : delivery->flush->alerts[i].state;
+}
+
+void notify_read_end(const struct notifier *notifier, struct wire_time now,
+                     struct notify_alert *alert)
+{
+    const struct alert_slot *slot = alert->slot;
+    alert_release(alert->end.value);
+    alert->end = (struct notify_end){
+        .value = alert_retain(slot->value),
+        .at = slot->ends_at,
+        .kind = alert_store_classify_end(notifier->alerts, slot),
+        .is_repeated = alert_reports_end_is_repeated(slot->reports, now),
+    };
+}
+
+static void read_alerts_again(struct stage_call *call, struct delivery *delivery)
+{
+    struct notify_flush *flush = delivery->flush;
+    if (!delivery->read_states)
+        delivery->read_states = arena_alloc(&flush->arena, flush->alerts_count);
+    for (size_t i = 0; i < flush->alerts_count; i++) {
+        delivery->read_states[i] = (uint8_t)alert_slot_state(flush->alerts[i].slot, call->wall);
+        if (delivery->read_states[i] == ALERT_RESOLVED)
+            notify_read_end(call->notifier, call->wall, &flush->alerts[i]);
+    }
+    delivery->read_at = call->wall;
+}
+
+/* Passes the resolutions of the log entry to the store, which may have missed them. */
+static void apply_logged_resolutions(struct stage_call *call, struct delivery *delivery,
+                                     const struct nflog_entry *entry)
+{
+    const int64_t timeout_ms =
+        delivery->flush->timeout_ms +
+        notify_peer_wait_ms(call->notifier, call->notifier->order.peers_count);
+    for (size_t i = 0; entry->resolved_count && i < delivery->flush->alerts_count; i++) {
+        struct alert_slot *slot = delivery->flush->alerts[i].slot;
+        if (notify_has_hash(entry->resolved, entry->resolved_count, slot->value->nflog_hash))
+            delivery->needs_refresh |= alert_store_resolution_logged(
+                call->notifier->alerts, call->wall, slot, logged_at(call, entry), timeout_ms);
+    }
+}
+
+/* Returns true if alert i is a reason for the delivery to page, unless its receiver knows it. */
+static bool may_page(const struct delivery *delivery, size_t i)
+{
+    const struct notify_alert *alert = &delivery->flush->alerts[i];
+    return !alert->muted && read_state(delivery, i) == ALERT_FIRING &&
+           is_selected(delivery->flush, alert->slot);
+}
+
+bool notify_is_absent(const struct delivery *delivery, size_t i)
+{
+    const enum alert_state state = read_state(delivery, i);
+    return state == ALERT_STALE ||
+           (state == ALERT_RESOLVED && delivery->flush->alerts[i].end.kind == ALERT_END_FORGOTTEN);
+}
+
+/* Returns true if the integration has the alert as firing, or if it is unknown what it got last. */
+static bool may_be_open(const struct nflog_entry *entry, const struct notify_alert *alert)
+{
+    return notify_is_open(entry, alert->slot->value->nflog_hash) ||
+           notify_is_open(entry, nflog_no_alert);
+}
+
+void notify_hold_open_alerts(struct stage_call *call, const struct delivery *delivery)
+{
+    struct nflog_entry entry;
+    read_entry(call, delivery, &entry);
+    for (size_t i = 0; i < delivery->flush->alerts_count; i++)
+        if (may_be_open(&entry, &delivery->flush->alerts[i]))
+            delivery->flush->alerts[i].resolution_held = true;
+}
+
+/* Returns the state in which the delivery would now send alert i, or ALERT_STALE to leave it out.
+ * An alert that does not page, and an ALERT_END_COPY, go only to an integration that has the
+ * alert as firing. */
+static enum alert_state state_to_send(const struct delivery *delivery, size_t i,
+                                      const struct nflog_entry *entry)
+{
+    const struct notify_alert *alert = &delivery->flush->alerts[i];
+    const enum alert_state state = read_state(delivery, i);
+    if (notify_is_absent(delivery, i))
+        return ALERT_STALE;
+    if (state == ALERT_RESOLVED)
+        return alert->end.kind == ALERT_END_ORIGINAL || may_be_open(entry, alert) ? state
+                                                                                  : ALERT_STALE;
+    return alert->muted || may_page(delivery, i) || is_listed(entry, alert) ? state : ALERT_STALE;
+}
+
+static bool any_state_changed(const struct delivery *delivery, const struct nflog_entry *entry)
+{
+    for (size_t i = 0; i < delivery->flush->alerts_count; i++)
+        if (state_to_send(delivery, i, entry) != notify_state_seen(delivery, i))
+            return true;
+    return false;
+}
+
+static bool lists_stale_alert(const struct delivery *delivery, const struct nflog_entry *entry)
+{
+    for (size_t i = 0; i < delivery->flush->alerts_count; i++)
+        if (read_state(delivery, i) == ALERT_STALE &&
+            may_be_open(entry, &delivery->flush->alerts[i]))
+            return true;
+    return false;
+}
+
+/* Rebuilds the hash lists of the delivery from the alerts that are not muted, and discards its
+ * notification. */
+static void rebuild_lists(struct stage_call *call, struct delivery *delivery,
+                          const struct nflog_entry *entry)
+{
+    struct notify_flush *flush = delivery->flush;
+    ASSERT(flush->unmuted_count <= delivery->unmuted_count); /* A muted alert stays muted. */
+    struct hash_lists *hashes = arena_alloc(&flush->arena, sizeof *hashes);
+    uint8_t *states = arena_alloc(&flush->arena, flush->alerts_count);
+    lists_init(hashes, &flush->arena, flush->unmuted_count);
+
+    for (size_t i = 0; i < flush->alerts_count; i++) {
+        struct notify_alert *alert = &flush->alerts[i];
+        states[i] = (uint8_t)state_to_send(delivery, i, entry);
+        if (alert->muted)
+            continue;
+        lists_add(hashes, (enum alert_state)states[i], alert->slot->value->nflog_hash);
+        alert->ended_later = states[i] == ALERT_RESOLVED;
+    }
+
+    lists_sort(hashes, &call->notifier->scratch);
+    delivery->hashes = hashes;
+    delivery->states = states;
+    delivery->unmuted_count = flush->unmuted_count;
+
+    notification_release(delivery->notification);
+    delivery->notification = NULL;
+    spend_budget(call, flush->alerts_count);
+}
+
+/* Returns the time before which a notification of a firing alert does not count: the start of a new
+ * incident, or for the route's own receiver the time at which its steps started again. */
+static wall_ms notified_again_from(const struct notify_flush *flush,
+                                   const struct notify_alert *alert)
+{
+    const struct alert_route *state =
+        alert_incident_route(&alert->slot->reports->incident, flush->state_id);
+    if (flush->select || !state->steps.closed_at || !alert_period_is_open(state->steps))
+        return alert->reopened_at;
+
+    /* A peer may have notified a new incident before this replica started its steps. */
+    const wall_ms started_at = state->postponed_step
+                                   ? state->steps.began_at
+                                   : min_i64(state->steps.began_at, alert->slot->began_at);
+    return max_i64(alert->reopened_at, started_at);
+}
+
+/* Returns the firing alerts of an entry, without those that the delivery has to notify again. The
+ * list is sorted and is valid as long as the scratch arena. */
+static const uint64_t *still_notified(struct stage_call *call, const struct delivery *delivery,
+                                      const struct nflog_entry *entry, size_t *count)
+{
+    const struct notify_flush *flush = delivery->flush;
+    const wall_ms notified_at = logged_at(call, entry);
+    uint64_t *reopened = NULL;
+    size_t reopened_count = 0, capacity = 0;
+    for (size_t i = 0; entry->firing_count && i < flush->alerts_count; i++) {
+        const struct notify_alert *alert = &flush->alerts[i];
+        if (notified_again_from(flush, alert) <= notified_at || !may_page(delivery, i) ||
+            notify_state_seen(delivery, i) != ALERT_FIRING)
+            continue;
+        ARENA_RESERVE(&call->notifier->scratch, reopened, capacity, reopened_count + 1);
+        reopened[reopened_count++] = alert->slot->value->nflog_hash;
+    }
+
+    *count = entry->firing_count;
+    if (reopened_count == 0)
+        return entry->firing;
+
+    notify_sort_hashes(&call->notifier->scratch, reopened, reopened_count);
+    uint64_t *kept = arena_alloc_array(&call->notifier->scratch, entry->firing_count, sizeof *kept);
+    *count = 0;
+    for (size_t i = 0; i < entry->firing_count; i++)
+        if (!notify_has_hash(reopened, reopened_count, entry->firing[i]))
+            kept[(*count)++] = entry->firing[i];
+    return kept;
+}
+
+/* Compares the alerts of the delivery with the log entry and returns the reason to notify, if
+ * any. */
+static enum notify_reason compare_with_entry(struct stage_call *call,
+                                             const struct delivery *delivery, bool has_entry,
+                                             const struct nflog_entry *entry)
+{
+    const struct notify_flush *flush = delivery->flush;
+    const struct hash_lists *hashes = delivery->hashes;
+    if (hashes->firing_count == 0 && hashes->resolved_count == 0)
+        return NOTIFY_REASON_NONE;
+
+    struct notify_dedup_input input = {
+        .firing = hashes->firing,
+        .firing_count = hashes->firing_count,
+        .resolved = hashes->resolved,
+        .resolved_count = hashes->resolved_count,
+        .has_entry = has_entry,
+        .entry_resolved = entry->resolved,
+        .entry_resolved_count = entry->resolved_count,
+        .entry_timestamp = entry->timestamp,
+        .entry_is_later = wire_time_cmp(entry->timestamp, flush->taken) > 0,
+        .send_resolved = delivery->integration->send_resolved,
+        .now = flush->tick,
+        .repeat_interval_ms = flush->repeat_interval_ms,
+    };
+    input.entry_firing = still_notified(call, delivery, entry, &input.entry_firing_count);
+    spend_budget(call, 1 + (flush->unmuted_count + entry->firing_count + entry->resolved_count) /
+                               CHEAP_ITEMS_PER_ALERT);
+    return notify_decide(&input);
+}
+
+/* Revises the result of compare_with_entry() for an integration that has a mute_action. */
+static struct mute_decision apply_mute_action(struct stage_call *call,
+                                              const struct delivery *delivery,
+                                              const struct nflog_entry *entry,
+                                              enum notify_reason *reason)
+{
+    if (!delivery->integration->resolves_muted)
+        return (struct mute_decision){ 0 };
+    spend_budget(call, delivery->flush->alerts_count);
+    return notify_mute_action_decide(call, delivery, entry, reason);
+}
+
+bool notify_is_superseded(struct stage_call *call, struct delivery *delivery)
+{
+    /* Other deliveries use decide(), which also refreshes the alerts. */
+    ASSERT(delivery->state == DELIVERY_SENDING);
+
+    struct nflog_entry entry;
+    delivery->needs_dedup = false;
+    if (!read_entry(call, delivery, &entry))
+        return false;
+
+    enum notify_reason reason = compare_with_entry(call, delivery, /*has_entry=*/true, &entry);
+    apply_mute_action(call, delivery, &entry, &reason);
+    return reason == NOTIFY_REASON_NONE;
+}
+
+/* Passes the notification log record in notifier.text, if there is one, to the journal and the
+ * peers. */
+static void publish_record(struct stage_call *call)
+{
+    if (call->notifier->text.n == 0)
+        return;
+    struct notify_effect *effect = notify_out_add(call->out, NOTIFY_RECORD);
+    effect->bytes = arena_str(&call->out->arena, buf_view(&call->notifier->text));
+}
+
+/* Returns true if every firing alert that the delivery would send is acknowledged or not
+ * selected. */
+static bool all_acknowledged(struct stage_call *call, const struct delivery *delivery)
+{
+    const struct notify_flush *flush = delivery->flush;
+    const struct ack_index *acks = silencer_acks(call->notifier->silencer);
+    for (size_t i = 0; i < flush->alerts_count; i++) {
+        const struct notify_alert *alert = &flush->alerts[i];
+        if (!alert->muted && notify_state_seen(delivery, i) == ALERT_FIRING &&
+            is_selected(flush, alert->slot) &&
+            !ack_index_find(acks, alert->slot->fp, alert->slot->reports->incident.period,
+                            call->wall))
+            return false;
+        spend_budget(call, 1);
+    }
+    return true;
+}
+
+/* Returns how long a log entry must live to be seen by the following flushes of its group, which
+ * can extend it. That is four flush timeouts, each of which is at least a group interval, but no
+ * more than the normal life of an entry, which is two repeat intervals. */
+static int64_t entry_min_life_ms(const struct notify_flush *flush)
+{
+    return 2 * (min_i64(flush->repeat_interval_ms, 2 * flush->timeout_ms));
+}
+
+static void extend_entry(struct stage_call *call, const struct delivery *delivery,
+                         const struct nflog_entry *entry)
+{
+    buf_reset(&call->notifier->text);
+    nflog_extend(call->notifier->log, call->wall, entry, entry_min_life_ms(delivery->flush),
+                 &call->notifier->text);
+    publish_record(call);
+}
+
+/* Returns true if the entry of a firing group would expire before its repeat is sent, because
+ * --data.retention is shorter than repeat_interval. The group would then be notified early. */
+static bool expires_before_repeat(const struct notify_flush *flush, const struct nflog_entry *entry)
+{
+    const struct wire_time due = wire_time_add_ms(entry->timestamp, flush->repeat_interval_ms);
+    return entry->firing_count > 0 &&
+           wire_time_cmp(entry->expires_at, wire_time_add_ms(due, entry_min_life_ms(flush) / 2)) <
+               0;
+}
+
+/* Decides whether a repeat that is due is skipped because its alerts are acknowledged.
+ *
+ * A log entry expires after two repeat intervals unless a repeat replaces it. Without the entry,
+ * the group would be notified as new and its resolution would not be notified at all. Skipping a
+ * repeat therefore extends the entry. */
+static bool skip_acknowledged_repeat(struct stage_call *call, const struct delivery *delivery,
+                                     const struct nflog_entry *entry)
+{
+    if (!all_acknowledged(call, delivery))
+        return false;
+
+    extend_entry(call, delivery, entry);
+
+    /* The metric leaves out escalation steps and fallbacks, which are the flushes with `select`. */
+    if (!delivery->flush->select)
+        counter_add(&call->notifier->stats.repeats_acknowledged, 1);
+    return true;
+}
+
+/* Refreshes the alerts of the delivery where necessary and returns the reason to notify according
+ * to the current log entry, which is stored in *entry. */
+static enum notify_reason decide(struct stage_call *call, struct delivery *delivery,
+                                 struct nflog_entry *entry)
+{
+    const struct notify_flush *flush = delivery->flush;
+
+    /* An open attempt must be logged as it was sent. */
+    ASSERT(delivery->state != DELIVERY_SENDING);
+    bool has_entry = read_entry(call, delivery, entry);
+
+    /* If a peer has notified since the alerts were read, their states may be older than its
+     * notification and would contradict it. Read them again, but only once per entry, because the
+     * peer's clock may be ahead. */
+    bool overtaken = has_entry && wire_time_cmp(entry->timestamp, delivery->read_at) > 0 &&
+                     wire_time_cmp(entry->timestamp, delivery->refreshed_for) != 0;
+    if (overtaken)
+        delivery->refreshed_for = entry->timestamp;
+    if (overtaken && flush->select)
+        read_notified(call, delivery->flush);
+
+    apply_new_silences(call, delivery);
+    apply_new_selection(call, delivery->flush);
+    apply_logged_resolutions(call, delivery, entry);
+    const bool is_outdated = overtaken || delivery->needs_refresh;
+    delivery->needs_refresh = false;
+    if (is_outdated)
+        read_alerts_again(call, delivery);
+    if (is_outdated || flush->unmuted_count < delivery->unmuted_count ||
+        any_state_changed(delivery, entry))
+        rebuild_lists(call, delivery, entry);
+
+    enum notify_reason reason = compare_with_entry(call, delivery, has_entry, entry);
+    notify_mute_action_adopt(delivery, apply_mute_action(call, delivery, entry, &reason));
+
+    /* Keep the entry from expiring if no repeat will replace it in time. Either the retention is
+     * too short, or all alerts are stale or muted. Those are not repeated, but their resolution
+     * needs the entry. */
+    const bool is_open = delivery->hashes->firing_count > 0 || delivery->mute.is_held ||
+                         lists_stale_alert(delivery, entry);
+    if (reason == NOTIFY_REASON_NONE && is_open &&
+        (delivery->hashes->firing_count == 0 || expires_before_repeat(flush, entry)))
+        extend_entry(call, delivery, entry);
+    if (reason == NOTIFY_REASON_NONE ||
+        (reason == NOTIFY_REASON_REPEAT && skip_acknowledged_repeat(call, delivery, entry)))
+        return NOTIFY_REASON_NONE;
+
+    notify_report_progress(flush, NOTIFY_PROGRESS_NEEDED);
+    return reason;
+}
+
+static void count_once(struct stage_call *call, struct delivery *delivery)
+{
+    if (!delivery->counted)
+        notify_count_notification(call->notifier, delivery);
+    delivery->counted = true;
+}
+
+static bool is_redundant(struct stage_call *call, struct delivery *delivery)
+{
+    struct nflog_entry entry;
+    delivery->needs_dedup = false;
+    return decide(call, delivery, &entry) == NOTIFY_REASON_NONE;
+}
+
+/* Waits for this replica's turn, which includes the backoff and any pause. A delivery that has
+ * nothing to send ends here without waiting. */
+static enum stage_result stage_wait(struct stage_call *call, struct delivery *delivery)
+{
+    const mono_ms attempt_at = notify_turn_time(call, delivery);
+    if (!mono_before(call->now, attempt_at))
+        return STAGE_PASS;
+    if (delivery->needs_dedup && is_redundant(call, delivery))
+        return STAGE_END;
+
+    timer_arm(&call->notifier->delivery_timers, &delivery->timer,
+              mono_min(attempt_at, delivery->flush->deadline));
+    return STAGE_WAIT;
+}
+
+const struct nflog_value *notify_data_copy(struct arena *arena, const struct nflog_value *data,
+                                           size_t n)
+{
+    struct nflog_value *v = arena_alloc_array(arena, n, sizeof *v);
+    for (size_t i = 0; i < n; i++)
+        v[i] = (struct nflog_value){ arena_str(arena, data[i].key), data[i].kind,
+                                     arena_str(arena, data[i].s), data[i].i, data[i].d };
+    return v;
+}
+
+/* Creates the notification of the delivery, without alerts. `entry` supplies the receiver data and
+ * may be NULL. */
+static void begin_build(struct delivery *delivery, const struct nflog_entry *entry)
+{
+    struct notify_flush *flush = delivery->flush;
+    struct notification *notification = notification_new();
+    size_t count = delivery->integration->send_resolved ? flush->unmuted_count
+                                                        : delivery->hashes->firing_count;
+    if (delivery->mute.resolved_count > 0)
+        count = flush->alerts_count;
+    ASSERT(count > 0);
+
+    notification->alerts =
+        arena_alloc_array(&notification->arena, count, sizeof *notification->alerts);
+    notification->receiver = arena_str(&notification->arena, flush->receiver->name);
+    notification->group_key = arena_str(&notification->arena, flush->group_key);
+    notification->group_labels = labels_copy(&notification->arena, flush->group_labels);
+    notification->route_labels = labels_copy(&notification->arena, flush->route_labels);
+    notification->external_url = arena_str(&notification->arena, flush->receivers->external_url);
+    notification->reason = delivery->notify_reason;
+    notification->origin = notification_origin_copy(&notification->arena, flush->origin);
+    notification->now = flush->tick;
+
+    if (entry) {
+        notification->data = notify_data_copy(&notification->arena, entry->data, entry->data_count);
+        notification->data_count = entry->data_count;
+    }
+    delivery->notification = notification;
+    delivery->build_cursor = 0;
+}
+
+/* Returns true if the alert is among the reasons for a notification about a group that the receiver
+ * already knows. */
+static bool is_change(const struct delivery *delivery, const struct nflog_entry *entry,
+                      const struct notification_alert *item)
+{
+    if (delivery->notify_reason != NOTIFY_REASON_NEW_ALERTS &&
+        delivery->notify_reason != NOTIFY_REASON_SOME_RESOLVED)
+        return false;
+    const bool was_firing =
+        notify_has_hash(entry->firing, entry->firing_count, item->alert->nflog_hash);
+    return item->resolved == was_firing;
+}
+
+/* Adds up to BUILD_SLICE alerts to the notification, which is not shared yet. Returns true when it
+ * is complete. */
+static bool build_notification(struct stage_call *call, struct delivery *delivery,
+                               const struct nflog_entry *entry)
+{
+    struct notify_flush *flush = delivery->flush;
+    struct notification *notification = delivery->notification;
+    ASSERT(delivery->build_cursor == flush->alerts_count ||
+           !refcount_is_shared(&notification->refs));
+    struct notification_alert *alerts =
+        (struct notification_alert *)(uintptr_t)notification->alerts;
+
+    size_t end = flush->alerts_count - delivery->build_cursor < BUILD_SLICE
+                     ? flush->alerts_count
+                     : delivery->build_cursor + BUILD_SLICE;
+    spend_budget(call, (end - delivery->build_cursor) / CHEAP_ITEMS_PER_ALERT);
+    for (; delivery->build_cursor < end; delivery->build_cursor++) {
+        const struct notify_alert *alert = &flush->alerts[delivery->build_cursor];
+        bool resolved = notify_state_seen(delivery, delivery->build_cursor) == ALERT_RESOLVED;
+        if (stays_muted(delivery, delivery->build_cursor) ||
+            is_omitted(delivery, delivery->build_cursor) ||
+            (resolved && !delivery->integration->send_resolved))
+            continue;
+
+        struct notification_alert *item = &alerts[notification->alerts_count++];
+        *item = (struct notification_alert){
+            .alert = alert_retain(resolved ? alert->end.value : alert->slot->value),
+            .ends_at = resolved ? alert->end.at : alert->slot->ends_at,
+            .resolved = resolved,
+        };
+        item->is_change = is_change(delivery, entry, item);
+    }
+    return end == flush->alerts_count;
+}
+
+/* Ends the delivery if no notification is needed, and otherwise builds the notification. */
+static enum stage_result stage_dedup(struct stage_call *call, struct delivery *delivery)
+{
+    struct nflog_entry entry;
+    enum notify_reason reason = decide(call, delivery, &entry);
+    if (reason == NOTIFY_REASON_NONE)
+        return STAGE_END;
+
+    notify_report_progress(delivery->flush, NOTIFY_PROGRESS_TURN);
+    count_once(call, delivery);
+    bool stale =
+        delivery->notification && (reason != delivery->notify_reason ||
+                                   wire_time_cmp(entry.timestamp, delivery->entry_timestamp) != 0);
+    delivery->notify_reason = reason;
+    delivery->entry_timestamp = entry.timestamp;
+    if (stale) {
+        notification_release(delivery->notification);
+        delivery->notification = NULL;
+    }
+
+    bool nothing_to_send =
+        !delivery->integration->send_resolved && delivery->hashes->firing_count == 0;
+    if (nothing_to_send || delivery->mute.is_held)
+        return STAGE_PASS;
+
+    /* A first notification does not inherit receiver data, such as the ID of a Slack message. */
+    if (!delivery->notification)
+        begin_build(delivery, reason == NOTIFY_REASON_FIRST ? NULL : &entry);
+
+    /* After STAGE_MORE, the decision is repeated before building continues. */
+    return build_notification(call, delivery, &entry) ? STAGE_PASS : STAGE_MORE;
+}
+
+/* Emits an attempt, provided that this replica may still send. */
+static enum stage_result stage_send(struct stage_call *call, struct delivery *delivery)
+{
+    struct notifier *notifier = call->notifier;
+    struct notify_flush *flush = delivery->flush;
+    if (!delivery->notification)
+        return STAGE_PASS; /* There is nothing to send, but the log is still updated. */
+
+    /* Building takes time, so a peer may have begun an attempt since the wait stage. */
+    if (mono_before(call->now, notify_turn_time(call, delivery))) {
+        notify_delivery_set_state(delivery, DELIVERY_WAITING);
+        return STAGE_MORE;
+    }
+
+    ASSERT(flush->state == FLUSH_DELIVERING); /* E4 */
+    ASSERT(delivery->notify_reason != NOTIFY_REASON_NONE &&
+           delivery->build_cursor == flush->alerts_count); /* T2 */
+    ASSERT(!notifier->held);
+    notify_attempt_start(call, delivery);
+
+    struct notify_effect *effect = notify_out_add(call->out, NOTIFY_ATTEMPT);
+    effect->attempt = (struct notify_attempt){
+        .id = delivery->attempt.id,
+        .notification = notification_retain(delivery->notification),
+        .receivers = notify_receivers_retain(flush->receivers),
+        .receiver = flush->receiver,
+        .integration = delivery->integration,
+        .deadline = flush->deadline,
+        .number = delivery->attempt.number,
+    };
+    return STAGE_WAIT; /* notifier_result() resumes the delivery. */
+}
+
+/* Returns true if a peer logged different firing alerts while this attempt was in flight. It is
+ * then unknown which notification the receiver got last. */
+static bool crossed_with_peer(struct stage_call *call, const struct delivery *delivery)
+{
+    const struct hash_lists *hashes = delivery->hashes;
+    const struct wire_time logged = notify_entry_time(call->notifier, delivery->key);
+    struct nflog_entry entry;
+
+    /* A peer that only extends the entry has sent nothing. Each extension adds a nanosecond. */
+    const bool same = wire_time_cmp(logged, delivery->entry_timestamp) >= 0 &&
+                      wire_time_cmp(logged, wire_time_add_ms(delivery->entry_timestamp, 1)) < 0;
+    if (same || !read_entry(call, delivery, &entry))
+        return false;
+    return entry.firing_count != hashes->firing_count ||
+           (entry.firing_count &&
+            memcmp(entry.firing,
+                   sorted_copy(&call->notifier->scratch, hashes->log_firing, hashes->firing_count),
+                   entry.firing_count * sizeof *entry.firing) != 0);
+}
+
+/* Returns how many of the delivery's firing alerts max_alerts has left in its notification. */
+static size_t count_sent_firing(const struct delivery *delivery)
+{
+    const struct notification *notification = delivery->notification;
+    const uint64_t alerts_max = delivery->integration->alerts_max;
+    if (!notification || alerts_max == 0 || notification->alerts_count <= alerts_max)
+        return delivery->hashes->firing_count;
+
+    size_t count = 0;
+    for (size_t i = 0; i < alerts_max; i++)
+        if (!notification->alerts[i].resolved)
+            count++;
+    return count;
+}
+
+/* Logs a successful delivery and publishes the record. */
+static enum stage_result stage_record(struct stage_call *call, struct delivery *delivery)
+{
+    struct notify_flush *flush = delivery->flush;
+    ASSERT(delivery->counted); /* T3 */
+
+    /* A response that is read after a pause is old, so it is logged with the time of the attempt
+     * and a newer entry that a peer has logged since then wins. The exception is a request that had
+     * stalled before the pause: the kernel kept sending it, so it may have arrived last. */
+    bool is_late_result = call->notifier->held && !delivery->attempt.stalled;
+    struct wire_time sent_at = is_late_result ? delivery->attempt.started_wall : call->wall;
+    struct nflog_entry entry = {
+        .group_key = flush->group_key,
+        .receiver = { flush->receiver->name, str_c(delivery->integration->name),
+                      delivery->integration->idx },
+        .timestamp = sent_at,
+        .firing = delivery->hashes->log_firing,
+        .firing_count = delivery->hashes->firing_count,
+        .resolved = delivery->hashes->log_resolved,
+        .resolved_count = delivery->hashes->resolved_count,
+        .data = delivery->data,
+        .data_count = delivery->data_count,
+    };
+
+    const struct notify_observer *observer = &call->notifier->options.observer;
+    if (observer->sent)
+        observer->sent(observer->arg, &entry, count_sent_firing(delivery));
+
+    const struct wire_time logged = notify_entry_time(call->notifier, delivery->key);
+    if (is_late_result && wire_time_cmp(logged, delivery->entry_timestamp) > 0 &&
+        wire_time_cmp(logged, sent_at) > 0)
+        return STAGE_END;
+
+    const bool is_unordered = crossed_with_peer(call, delivery);
+    if (is_unordered)
+        nflog_entry_set_unordered(&entry);
+    if (delivery->integration->resolves_muted) {
+        struct nflog_entry previous;
+        read_entry(call, delivery, &previous);
+        notify_mute_action_record(call, delivery, &previous, is_unordered, &entry);
+    }
+
+    if (entry.firing_count > 0 || entry.unresolved_count > 0)
+        entry.expires_at = wire_time_add_ms(sent_at, entry_min_life_ms(flush));
+
+    buf_reset(&call->notifier->text);
+    nflog_log(call->notifier->log, sent_at, &entry, flush->repeat_interval_ms,
+              &call->notifier->text);
+    publish_record(call);
+    return STAGE_END;
+}
+
+/* ---- Stage table ---- */
+
+flush_stage_fn *const notify_flush_stages[] = {
+    stage_settle, stage_select, stage_inhibit, stage_time, stage_silence, stage_hash, NULL,
+};
+
+const struct delivery_stage notify_delivery_stages[DELIVERY_STATES] = {
+    [DELIVERY_WAITING] = { stage_wait, .next = DELIVERY_DEDUPLICATING },
+    [DELIVERY_DEDUPLICATING] = { stage_dedup, .next = DELIVERY_READY },
+    [DELIVERY_READY] = { stage_send, .next = DELIVERY_RECORDING },
+    [DELIVERY_RECORDING] = { stage_record, .next = DELIVERY_SUCCEEDED },
+};
