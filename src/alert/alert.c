@@ -99,7 +99,7 @@ struct alert *alert_new_version(struct alert_schema_table *schemas, const struct
 struct alert *alert_retain(const struct alert *alert)
 {
     /* The reference count is the only mutable field. */
-    struct alert *counted = (struct alert *)(uintptr_t)alert;
+    struct alert *counted = discard_const(alert);
     refcount_retain(&counted->refs);
     return counted;
 }
@@ -108,7 +108,7 @@ void alert_release(const struct alert *alert)
 {
     if (!alert)
         return;
-    struct alert *counted = (struct alert *)(uintptr_t)alert;
+    struct alert *counted = discard_const(alert);
     if (!refcount_release(&counted->refs))
         return;
     alert_schema_release(counted->schema);

@@ -221,7 +221,7 @@ void alert_slot_release(struct alert_slot *slot)
 /* Returns the reports of a slot, which are constant only for other modules. */
 static struct alert_reports *reports_of(const struct alert_slot *slot)
 {
-    return (struct alert_reports *)(uintptr_t)slot->reports;
+    return discard_const(slot->reports);
 }
 
 static struct str slot_name(const struct alert_slot *slot)

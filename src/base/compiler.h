@@ -8,6 +8,7 @@
 #define TOCSIN_BASE_COMPILER_H
 
 #include <stddef.h>
+#include <stdint.h>
 
 #define MUST_CHECK        __attribute__((warn_unused_result))
 #define PRINTF_LIKE(f, a) __attribute__((format(printf, f, a)))
@@ -18,6 +19,14 @@
 #define ARRAY_LEN(a) (sizeof(a) / sizeof((a)[0]))
 /* Returns the struct of the given type whose member `field` is at address p. */
 #define container_of(p, type, field) ((type *)(void *)((char *)(p) - offsetof(type, field)))
+
+/* Returns the pointer without its const qualifier. It is for freeing an immutable object or
+ * changing its reference count, and for interfaces that only read through a pointer that is not
+ * const. */
+static inline void *discard_const(const void *pointer)
+{
+    return (void *)(uintptr_t)pointer;
+}
 
 /* Prints the expression and its source location to stderr and aborts. */
 NORETURN void assert_failed(const char *expr, const char *file, int line);

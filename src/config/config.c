@@ -927,7 +927,7 @@ bool config_load(struct str text, const struct config_options *options, struct c
 
 const struct config *config_retain(const struct config *config)
 {
-    struct config *counted = (struct config *)(uintptr_t)config;
+    struct config *counted = discard_const(config);
     if (counted)
         refcount_retain(&counted->refs);
     return config;
@@ -935,7 +935,7 @@ const struct config *config_retain(const struct config *config)
 
 void config_release(const struct config *config)
 {
-    struct config *counted = (struct config *)(uintptr_t)config;
+    struct config *counted = discard_const(config);
     if (counted && refcount_release(&counted->refs))
         config_free(counted);
 }

@@ -359,7 +359,7 @@ static void extend_alerting(struct loader *loader, struct config *config)
 static void extend_jobs(struct loader *loader, struct config *config)
 {
     for (size_t i = 0; i < config->prometheus.jobs_count; i++) {
-        struct scrape_config *job = (struct scrape_config *)(uintptr_t)config->prometheus.jobs[i];
+        struct scrape_config *job = discard_const(config->prometheus.jobs[i]);
         const struct job_extension *entry = map_remove(&loader->jobs, job->job_name);
         if (entry && job->settings.limits.series)
             warn_of_override(loader, entry->line, "series_limit");

@@ -300,7 +300,7 @@ static void walk_mapping(struct linter *linter, const struct bind *entry,
     /* A YAML merge can supply a key more than once. Only the last value is used. */
     struct map last = { 0 };
     for (size_t i = 0; i < node->n; i++)
-        map_put(&last, node->pairs[i].key->text, (void *)(uintptr_t)&node->pairs[i]);
+        map_put(&last, node->pairs[i].key->text, discard_const(&node->pairs[i]));
 
     size_t length = linter->field.n;
     for (const struct yaml_pair *pair = node->pairs; pair < node->pairs + node->n; pair++) {

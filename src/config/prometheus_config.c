@@ -213,10 +213,9 @@ static void add_jobs(struct jobs *jobs, struct scrape_config *configs, size_t co
                                bind_quote(job->job_name).text, first);
         else if (job->job_name.n)
             map_put(&jobs->positions_by_name, job->job_name,
-                    (void *)(uintptr_t)arena_printf(binding->arena, "%.*s%s%u",
-                                                    STR_ARG(binding->file),
-                                                    binding->file.n ? ":" : "line ", job->line)
-                        .p);
+                    discard_const(arena_printf(binding->arena, "%.*s%s%u", STR_ARG(binding->file),
+                                               binding->file.n ? ":" : "line ", job->line)
+                                      .p));
 
         ARENA_RESERVE(binding->arena, config->jobs, jobs->capacity, config->jobs_count + 1);
         config->jobs[config->jobs_count++] = job;

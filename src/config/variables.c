@@ -319,7 +319,7 @@ static const struct yaml_node *visit(struct walk *walk, const struct bind *entry
         if (!copy)
             copy = copy_collection(walk->arena, node);
         if (is_mapping)
-            ((struct yaml_pair *)(uintptr_t)copy->pairs)[i].value = after;
+            ((struct yaml_pair *)discard_const(copy->pairs))[i].value = after;
         else
             copy->items[i] = after;
     }

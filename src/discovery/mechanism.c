@@ -135,7 +135,7 @@ void mechanism_free(struct mechanism *mechanism)
         target_group_release(group);
     map_deinit(&mechanism->groups);
 
-    mem_free((void *)(uintptr_t)mechanism->consumer.p);
+    mem_free(discard_const(mechanism->consumer.p));
     mem_free(mechanism);
 }
 
@@ -195,7 +195,7 @@ void mechanism_put_group(struct mechanism *mechanism, const struct target_group 
      * released. */
     if (before)
         map_remove(&mechanism->groups, before->source);
-    map_put(&mechanism->groups, group->source, (void *)(uintptr_t)group);
+    map_put(&mechanism->groups, group->source, discard_const(group));
     target_group_release(before);
     mechanism->changed = true;
 }

@@ -163,9 +163,9 @@ static bool handle_page(struct refresh *refresh, const struct list_query *query,
 
     size_t before = json_array_size(list->items);
     if (json_is_object(items))
-        json_array_append(list->items, (json_t *)(uintptr_t)items);
+        json_array_append(list->items, discard_const(items));
     else if (json_is_array(items))
-        json_array_extend(list->items, (json_t *)(uintptr_t)items);
+        json_array_extend(list->items, discard_const(items));
 
     struct str next =
         next_page(refresh, query, list, document, json_array_size(list->items) - before);

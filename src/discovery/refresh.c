@@ -430,7 +430,7 @@ void sd_label_put_object(struct target_labels *labels, const char *prefix, const
     const char *key;
     size_t key_bytes;
     json_t *value;
-    json_object_keylen_foreach ((json_t *)(uintptr_t)object, key, key_bytes, value)
+    json_object_keylen_foreach (discard_const(object), key, key_bytes, value)
         sd_label_put_key(labels, prefix, str_of(key, key_bytes), js_text(value));
 }
 

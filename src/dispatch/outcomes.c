@@ -32,7 +32,7 @@ struct ending {
 
 static struct destination *destination_of(const struct incident_delivery *delivery)
 {
-    return container_of((void *)(uintptr_t)delivery->to, struct destination, name);
+    return container_of(discard_const(delivery->to), struct destination, name);
 }
 
 static bool is_builtin(const struct alert_slot *slot)

@@ -428,9 +428,9 @@ struct route_tree *route_tree_new(const struct route_config *root, const struct 
 
     struct compiler compiler = { .tree = tree, .env = env, .err = err };
     for (size_t i = 0; env->windows && i < env->windows_count; i++)
-        map_put(&compiler.windows, env->windows[i].name, (void *)(uintptr_t)&env->windows[i]);
+        map_put(&compiler.windows, env->windows[i].name, discard_const(&env->windows[i]));
     for (size_t i = 0; env->receivers && i < env->receivers_count; i++)
-        map_put(&compiler.receivers, env->receivers[i].name, (void *)(uintptr_t)&env->receivers[i]);
+        map_put(&compiler.receivers, env->receivers[i].name, discard_const(&env->receivers[i]));
 
     uint32_t index;
     bool ok = compile(&compiler, root, /*parent=*/NULL, root, /*sibling=*/0, &index);

@@ -107,7 +107,7 @@ const struct target_group *target_group_new(const struct target_group *group)
 /* Returns the reference count, which is the only mutable part of a group. */
 static struct refcount *refs_of(const struct target_group *group)
 {
-    return &((struct target_group *)(uintptr_t)group)->refs;
+    return &((struct target_group *)discard_const(group))->refs;
 }
 
 const struct target_group *target_group_retain(const struct target_group *group)
@@ -119,7 +119,7 @@ const struct target_group *target_group_retain(const struct target_group *group)
 void target_group_release(const struct target_group *group)
 {
     if (group && refcount_release(refs_of(group)))
-        mem_free((void *)(uintptr_t)group);
+        mem_free(discard_const(group));
 }
 
 bool target_group_eq(const struct target_group *a, const struct target_group *b)
@@ -154,13 +154,13 @@ const struct target_set *target_set_new(const struct target_group *const *groups
 
 const struct target_set *target_set_retain(const struct target_set *set)
 {
-    refcount_retain(&((struct target_set *)(uintptr_t)set)->refs);
+    refcount_retain(&((struct target_set *)discard_const(set))->refs);
     return set;
 }
 
 void target_set_release(const struct target_set *shared)
 {
-    struct target_set *set = (struct target_set *)(uintptr_t)shared;
+    struct target_set *set = discard_const(shared);
     if (!set || !refcount_release(&set->refs))
         return;
     for (size_t i = 0; i < set->groups_count; i++)

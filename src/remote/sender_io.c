@@ -147,7 +147,7 @@ bool remote_sender_check(const struct remote_write_config *configs, size_t n, st
                     err, ERR_INVALID,
                     "duplicate remote write configs are not allowed, found duplicate for URL: %.*s",
                     STR_ARG(url));
-                mem_free((void *)(uintptr_t)url.p);
+                mem_free(discard_const(url.p));
             }
     }
 

@@ -42,9 +42,9 @@ enum {
 
 static void group_free(struct api_group *group)
 {
-    mem_free((char *)(uintptr_t)group->space.p);
-    mem_free((char *)(uintptr_t)group->name.p);
-    mem_free((char *)(uintptr_t)group->text.p);
+    mem_free(discard_const(group->space.p));
+    mem_free(discard_const(group->name.p));
+    mem_free(discard_const(group->text.p));
     mem_free(group);
 }
 
@@ -146,7 +146,7 @@ static bool validate_group(const struct api_groups *groups, const struct api_gro
 static void update_group(struct api_groups *groups, struct api_group *group, struct str text,
                          wall_ms at)
 {
-    char *old = (char *)(uintptr_t)group->text.p;
+    char *old = discard_const(group->text.p);
     groups->bytes += text.n - group->text.n;
     ASSERT(groups->bytes <= API_GROUPS_BYTES_MAX);
     ASSERT(at >= group->at); /* The newest version wins. */

@@ -101,8 +101,8 @@ void rule_group_release(struct rule_group *group)
         template_renderer_free(rule->renderer);
         series_cache_deinit(&rule->written);
         alerting_deinit(rule);
-        mem_free((void *)(uintptr_t)rule->empty_selectors.v);
-        mem_free((void *)(uintptr_t)rule->last_error.p);
+        mem_free(discard_const(rule->empty_selectors.v));
+        mem_free(discard_const(rule->last_error.p));
     }
 
     mem_free(group->stale.v);
@@ -297,7 +297,7 @@ static void set_health(struct rule_group *group, struct rule *rule, const struct
 
     char *kept = text.n ? mem_dup(text.p, text.n) : NULL;
     mutex_lock(&group->lock);
-    mem_free((void *)(uintptr_t)rule->last_error.p);
+    mem_free(discard_const(rule->last_error.p));
     rule->last_error = str_of(kept, text.n);
     rule->health = err ? "err" : "ok";
     mutex_unlock(&group->lock);
@@ -339,7 +339,7 @@ void rule_set_empty_selectors(struct rule_group *group, struct rule *rule,
     if (previous.n == 0)
         rule->empty_since = now;
     mutex_unlock(&group->lock);
-    mem_free((void *)(uintptr_t)previous.v);
+    mem_free(discard_const(previous.v));
 }
 
 /* Runs the query of one rule, processes the result, and updates its health and metrics. */

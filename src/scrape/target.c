@@ -275,7 +275,7 @@ static void replace_text(struct str *to, struct str s)
 {
     if (str_eq(*to, s))
         return;
-    mem_free((void *)(uintptr_t)to->p);
+    mem_free(discard_const(to->p));
     *to = s.n ? str_of(mem_dup(s.p, s.n), s.n) : (struct str){ 0 };
 }
 
@@ -308,8 +308,8 @@ void target_release(struct target *target)
 {
     if (!target || !refcount_release(&target->refs))
         return;
-    mem_free((void *)(uintptr_t)target->last_error.p);
-    mem_free((void *)(uintptr_t)target->forced_error.p);
+    mem_free(discard_const(target->last_error.p));
+    mem_free(discard_const(target->forced_error.p));
     mutex_deinit(&target->lock);
     arena_deinit(&target->memory);
     mem_free(target);

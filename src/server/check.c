@@ -164,7 +164,7 @@ static bool report_alertmanager(const struct config *config, const struct option
                                                      .hostname = STR("localhost"),
                                                      .fs = fs_posix() };
     struct compiled_config *compiled =
-        compiled_config_new((struct config *)(uintptr_t)config_retain(config), &options, err);
+        compiled_config_new(discard_const(config_retain(config)), &options, err);
     if (!compiled)
         return false;
     compiled_config_release(compiled);

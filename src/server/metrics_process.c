@@ -49,7 +49,7 @@ static bool load_for_reload(void *arg, struct config **config, struct err *err)
 
 static bool load_alerting_config(const struct process *p, struct config **config, struct err *err)
 {
-    const struct app *app = container_of((struct process *)(uintptr_t)p, struct app, process);
+    const struct app *app = container_of(discard_const(p), struct app, process);
     struct file_snapshot *files = file_snapshot_new(fs_posix());
     parent_link_get_alerting_files(app->child.link, files);
     const bool ok = app_load_alerting_copy(app, file_snapshot_fs(files), config, err);

@@ -81,6 +81,6 @@ void shadow_mode_restrict_config(const struct options *flags, struct config *con
     /* On production's host, these would be production's files. */
     config->global.prometheus.query_log_file = STR_EMPTY;
     for (size_t i = 0; i < config->prometheus.jobs_count; i++)
-        ((struct scrape_config *)(uintptr_t)config->prometheus.jobs[i])->failure_log_file =
+        ((struct scrape_config *)discard_const(config->prometheus.jobs[i]))->failure_log_file =
             STR_EMPTY;
 }

@@ -602,7 +602,7 @@ void silence_compile(struct silence *silence, const struct matchers *known, stru
 
 const struct silence *silence_retain(const struct silence *silence)
 {
-    struct silence *counted = (struct silence *)(uintptr_t)silence;
+    struct silence *counted = discard_const(silence);
     refcount_retain(&counted->refs);
     return silence;
 }
@@ -611,7 +611,7 @@ void silence_release(const struct silence *silence)
 {
     if (!silence)
         return;
-    struct silence *counted = (struct silence *)(uintptr_t)silence;
+    struct silence *counted = discard_const(silence);
     if (!refcount_release(&counted->refs))
         return;
     for (size_t i = 0; i < silence->sets_count; i++)

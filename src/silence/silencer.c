@@ -315,7 +315,7 @@ static bool cache_update(struct silencer *silencer, struct wire_time now, struct
     const uint64_t steps_end = store->steps + MATCHER_SLICE_STEPS;
     bool missing = !cache_of(slot);
     if (missing)
-        slot->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&empty_cache;
+        slot->cache[ALERT_CACHE_SILENCE] = discard_const(&empty_cache);
 
     size_t unmatched = cache_of(slot)->partial ? 0 : store->unmatched_count;
     if (missing || unmatched > UNMATCHED_TESTED_MAX)
@@ -433,7 +433,7 @@ size_t silencer_query(struct silencer *silencer, struct wire_time now, struct al
 
     /* No entry of the partial list is active, so rebuild it from the active silences (M5). */
     drop_cache(silencer, slot);
-    slot->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&empty_cache;
+    slot->cache[ALERT_CACHE_SILENCE] = discard_const(&empty_cache);
     if (silence_store_visit(silencer->silences, silencer->silences->steps + MATCHER_SLICE_STEPS,
                             now, labels_of(silencer, slot), add_if_active,
                             &(struct query_context){ silencer, slot, now }))

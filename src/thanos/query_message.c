@@ -211,7 +211,7 @@ static void add_warning(struct arena *a, struct query_instant_result *out, struc
 {
     if (out->warnings.n == WARNINGS_MAX)
         return;
-    struct str *warnings = out->warnings.n ? (struct str *)(uintptr_t)out->warnings.v
+    struct str *warnings = out->warnings.n ? discard_const(out->warnings.v)
                                            : arena_alloc_array(a, WARNINGS_MAX, sizeof *warnings);
     warnings[out->warnings.n++] = arena_str(a, text);
     out->warnings.v = warnings;

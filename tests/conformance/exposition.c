@@ -137,7 +137,7 @@ static bool same_labels(const json_t *want, struct labels got)
     const char *name;
     json_t *value;
     size_t matched = 0;
-    json_object_foreach ((json_t *)(uintptr_t)want, name, value) {
+    json_object_foreach (discard_const(want), name, value) {
         const char *text = json_string_value(value);
         if (text[0] == '<')
             continue; /* This label comes from the target. */

@@ -11,7 +11,7 @@ static struct labels read_labels(const json_t *object, struct label v[LABELS_MAX
     size_t n = 0;
     const char *key;
     json_t *value;
-    json_object_foreach ((json_t *)(uintptr_t)object, key, value) {
+    json_object_foreach (discard_const(object), key, value) {
         ASSERT(n < LABELS_MAX);
         v[n++] = (struct label){ str_c(key),
                                  str_of(json_string_value(value), json_string_length(value)) };

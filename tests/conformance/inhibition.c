@@ -21,7 +21,7 @@ static struct labels read_labels(struct alert_fixture *fixture, const json_t *ob
     struct label *v = arena_alloc_array(&fixture->arena, n, sizeof *v);
     const char *name;
     json_t *value;
-    json_object_foreach ((json_t *)(uintptr_t)object, name, value)
+    json_object_foreach (discard_const(object), name, value)
         v[i++] = (struct label){ arena_str(&fixture->arena, str_c(name)),
                                  str_c(json_string_value(value)) };
     return labels_normalize(v, n);

@@ -23,7 +23,7 @@ static bool same_labels(struct labels got, const json_t *want)
     size_t n = 0;
     const char *key;
     json_t *value;
-    json_object_foreach ((json_t *)(uintptr_t)want, key, value) {
+    json_object_foreach (discard_const(want), key, value) {
         if (json_string_length(value) == 0)
             continue;
         if (!str_eq(labels_get(got, str_c(key)),

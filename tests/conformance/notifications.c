@@ -78,7 +78,7 @@ static struct labels read_labels(const json_t *object, struct label *storage)
     size_t count = 0;
     const char *key;
     json_t *value;
-    json_object_foreach ((json_t *)(uintptr_t)object, key, value)
+    json_object_foreach (discard_const(object), key, value)
         if (count < LABELS_MAX)
             storage[count++] = (struct label){ str_c(key), str_of(json_string_value(value),
                                                                   json_string_length(value)) };
@@ -165,13 +165,13 @@ static bool same_json(const struct fixture *f, const json_t *got, const json_t *
     if (!json_is_object(want) || !json_is_object(got))
         return json_equal(got, want);
 
-    json_object_foreach ((json_t *)(uintptr_t)want, key, value) {
+    json_object_foreach (discard_const(want), key, value) {
         /* Opsgenie's details are the same in both versions. */
         bool skip = f->recorded && is_newer(key) && !json_object_get(want, "alias");
         if (!skip && !same_json(f, json_object_get(got, key), value))
             return false;
     }
-    json_object_foreach ((json_t *)(uintptr_t)got, key, value)
+    json_object_foreach (discard_const(got), key, value)
         if (!json_object_get(want, key) && !(f->recorded && is_newer(key)))
             return false;
     return true;

@@ -59,7 +59,7 @@ static struct labels read_labels(struct arena *a, const json_t *object)
     size_t n = 0;
     const char *key;
     json_t *value;
-    json_object_foreach ((json_t *)(uintptr_t)object, key, value)
+    json_object_foreach (discard_const(object), key, value)
         v[n++] = (struct label){ str_c(key), text_of(a, value) };
     return labels_normalize(v, n);
 }

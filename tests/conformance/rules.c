@@ -65,13 +65,14 @@ static int compare_label_names(const void *a, const void *b)
     return str_cmp(((const struct label *)a)->name, ((const struct label *)b)->name);
 }
 
-/* Converts a JSON object to sorted labels, and keeps empty values. Its members override those of defaults. Either may be NULL. */
+/* Converts a JSON object to sorted labels, and keeps empty values. Its members override those of
+ * defaults. Either may be NULL. */
 static struct labels labels_with_defaults(struct arena *arena, const json_t *object,
                                           const json_t *defaults)
 {
     json_t *merged = json_object();
-    json_object_update(merged, (json_t *)(uintptr_t)defaults);
-    json_object_update(merged, (json_t *)(uintptr_t)object);
+    json_object_update(merged, discard_const(defaults));
+    json_object_update(merged, discard_const(object));
 
     struct label *labels = arena_alloc_array(arena, json_object_size(merged), sizeof *labels);
     size_t count = 0;

@@ -238,6 +238,6 @@ int main(void)
     }
     map_deinit(&seen);
     alert_fixture_deinit(&replay.fixture);
-    json_decref((json_t *)(uintptr_t)replay.doc);
+    json_decref(discard_const(replay.doc));
     return cases_finish();
 }

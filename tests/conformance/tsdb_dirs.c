@@ -145,7 +145,7 @@ static void metric_labels(struct arena *arena, const json_t *metric, struct labe
     size_t count = 0;
     const char *name;
     json_t *value;
-    json_object_foreach ((json_t *)(uintptr_t)metric, name, value)
+    json_object_foreach (discard_const(metric), name, value)
         labels[count++] = (struct label){ str_c(name), str_c(json_string_value(value)) };
     *out = labels_normalize(labels, count);
 }
@@ -177,7 +177,8 @@ static struct series *find_series(struct querier *querier, struct arena *arena,
     return series;
 }
 
-/* Compares a series of a recorded response with the stored one. Responses omit staleness markers. */
+/* Compares a series of a recorded response with the stored one. Responses omit staleness
+ * markers. */
 static void compare_series(const char *case_name, struct querier *querier, struct arena *arena,
                            const json_t *recorded)
 {

@@ -628,7 +628,7 @@ static bool fs_map(struct fs *fs, struct fs_file *file, struct fs_map *map, stru
 static void fs_unmap(struct fs *fs, struct fs_map *map)
 {
     (void)fs;
-    mem_free((void *)(uintptr_t)map->p);
+    mem_free(discard_const(map->p));
     *map = (struct fs_map){ 0 };
 }
 

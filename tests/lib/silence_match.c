@@ -26,7 +26,7 @@ size_t silence_store_match(const struct silence_store *store, struct wire_time n
     struct id_list list = { .now = now, .ids = ids, .capacity = ids_max };
 
     /* A visit updates counters and removes an expired silence from the index. */
-    struct silence_store *writable = (struct silence_store *)(uintptr_t)store;
+    struct silence_store *writable = discard_const(store);
     (void)!silence_store_visit(writable, /*steps_end=*/UINT64_MAX, now, labels, collect_active,
                                &list);
 

@@ -51,10 +51,8 @@ void hash_sha256(struct str in, uint8_t out[SHA256_BYTES])
 void pbkdf2_sha256(struct str password, struct str salt, unsigned iterations,
                    uint8_t out[SHA256_BYTES])
 {
-    const gnutls_datum_t key = { (unsigned char *)(uintptr_t)bytes_of(password),
-                                 (unsigned)password.n },
-                         salt_datum = { (unsigned char *)(uintptr_t)bytes_of(salt),
-                                        (unsigned)salt.n };
+    const gnutls_datum_t key = { discard_const(bytes_of(password)), (unsigned)password.n },
+                         salt_datum = { discard_const(bytes_of(salt)), (unsigned)salt.n };
     int rc = gnutls_pbkdf2(GNUTLS_MAC_SHA256, &key, &salt_datum, iterations, out, SHA256_BYTES);
     ASSERT(rc == 0);
 }

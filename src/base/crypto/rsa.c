@@ -15,7 +15,7 @@ static const gnutls_digest_algorithm_t digests[] = {
 /* Casts away const, which gnutls_datum_t lacks. GnuTLS only reads the data. */
 static gnutls_datum_t datum_of(struct str s)
 {
-    return (gnutls_datum_t){ (unsigned char *)(uintptr_t)(s.n ? s.p : ""), (unsigned)s.n };
+    return (gnutls_datum_t){ discard_const(s.n ? s.p : ""), (unsigned)s.n };
 }
 
 static bool failed(struct err *err, const char *what, int rc)

@@ -87,8 +87,7 @@ json_t *js_parse_object(struct str text, struct err *err)
 
 bool js_next(struct js_cursor *cursor)
 {
-    json_t *object =
-        (json_t *)(uintptr_t)cursor->object; /* Iteration does not modify the object. */
+    json_t *object = discard_const(cursor->object); /* Iteration does not modify the object. */
     cursor->position = cursor->position ? json_object_iter_next(object, cursor->position)
                                         : json_object_iter(object);
     if (!cursor->position)

@@ -107,7 +107,7 @@ void decompressor_begin(struct decompressor *decompressor, enum decompress_forma
 
 static struct step zlib_step(z_stream *stream, struct str in, char *out, size_t room)
 {
-    stream->next_in = (z_const Bytef *)(uintptr_t)in.p;
+    stream->next_in = discard_const(in.p);
     stream->avail_in = (uInt)in.n;
     stream->next_out = (Bytef *)out;
     stream->avail_out = (uInt)room;
@@ -146,7 +146,7 @@ static struct step isal_header(struct inflate_state *stream, struct str in)
     struct isal_gzip_header header = { 0 }; /* Without buffers, optional fields are skipped. */
     in = str_sub(in, 0, UINT32_MAX);
     isal_inflate_reset(stream);
-    stream->next_in = (uint8_t *)(uintptr_t)in.p;
+    stream->next_in = discard_const(in.p);
     stream->avail_in = (uint32_t)in.n;
     const int rc = in.n ? isal_read_gzip_header(stream, &header) : ISAL_END_INPUT;
     stream->crc_flag = ISAL_GZIP_NO_HDR_VER;
@@ -163,7 +163,7 @@ static struct step isal_step(struct decompressor *decompressor, char *out, size_
         return header;
 
     const struct str in = str_sub(str_from(decompressor->rest, header.read), 0, ISAL_INPUT_BYTES);
-    stream->next_in = (uint8_t *)(uintptr_t)in.p;
+    stream->next_in = discard_const(in.p);
     stream->avail_in = (uint32_t)in.n;
     stream->next_out = (uint8_t *)out;
     stream->avail_out = (uint32_t)room;

@@ -52,7 +52,7 @@ static struct isal_zstream *new_isal_stream(enum deflate_format format)
 
 static void write_with_isal(struct isal_zstream *stream, struct str in, bool last, struct buf *out)
 {
-    stream->next_in = (uint8_t *)(uintptr_t)(in.n ? in.p : "");
+    stream->next_in = discard_const(in.n ? in.p : "");
     stream->avail_in = (uint32_t)in.n;
     stream->end_of_stream = last;
     stream->flush = last ? NO_FLUSH : SYNC_FLUSH;
@@ -95,7 +95,7 @@ void deflater_write(struct deflater *deflater, struct str in, bool last, struct 
         return;
     }
 #endif
-    deflater->zlib.next_in = (z_const Bytef *)(uintptr_t)in.p;
+    deflater->zlib.next_in = discard_const(in.p);
     deflater->zlib.avail_in = (uInt)in.n;
 
     do {

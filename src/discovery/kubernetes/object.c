@@ -136,7 +136,7 @@ static struct str_map copy_map(struct arena *arena, const json_t *object)
     if (!n)
         return (struct str_map){ 0 };
     struct str_pair *v = arena_alloc_array(arena, n, sizeof *v);
-    json_object_keylen_foreach ((json_t *)(uintptr_t)object, key, key_bytes, value)
+    json_object_keylen_foreach (discard_const(object), key, key_bytes, value)
         v[i++] = (struct str_pair){ arena_str(arena, str_of(key, key_bytes)),
                                     arena_str(arena, js_text(value)) };
     return (struct str_map){ v, n };

@@ -229,7 +229,7 @@ static void free_service(struct consul *consul, struct query *query)
 {
     if (query->request)
         mechanism_cancel_request(&consul->mechanism, query->request);
-    mem_free((void *)(uintptr_t)query->service.p);
+    mem_free(discard_const(query->service.p));
     mem_free(query);
 }
 

@@ -238,10 +238,10 @@ static void put_endpoints(struct refresh *refresh, const json_t *container, cons
     const char *key, *first = NULL;
     json_t *endpoint;
     bool only_first = config->match_first_network && json_object_size(endpoints) > 1;
-    json_object_foreach ((json_t *)(uintptr_t)endpoints, key, endpoint)
+    json_object_foreach (discard_const(endpoints), key, endpoint)
         if (!json_is_null(endpoint) && (!first || strcmp(key, first) < 0))
             first = key;
-    json_object_foreach ((json_t *)(uintptr_t)endpoints, key, endpoint)
+    json_object_foreach (discard_const(endpoints), key, endpoint)
         if (!json_is_null(endpoint) && (!only_first || key == first))
             put_endpoint(refresh, container, endpoint, networks);
 }

@@ -49,7 +49,7 @@ static void put_parameters(struct target_labels *target, struct str prefix,
     const char *key;
     size_t key_bytes;
     json_t *value;
-    json_object_keylen_foreach ((json_t *)(uintptr_t)parameters, key, key_bytes, value) {
+    json_object_keylen_foreach (discard_const(parameters), key, key_bytes, value) {
         struct str name = arena_printf(arena, "%.*s%.*s", STR_ARG(prefix), (int)key_bytes, key);
         if (json_is_object(value) && depth < PARAMETERS_DEPTH_MAX)
             put_parameters(target, arena_printf(arena, "%.*s_", STR_ARG(name)), value, depth + 1);

@@ -230,7 +230,7 @@ static bool run_step(struct refresh *refresh, enum refresh_next *next, struct er
         if (!systems)
             return err_wrap(
                 err, "unable to get the managed system groups information of monitored clients");
-        refresh->context = (void *)(uintptr_t)systems;
+        refresh->context = discard_const(systems);
         request_system_details(refresh, "system.monitoring.listEndpoints", token, systems);
         request_system_details(refresh, "system.getNetworkForSystems", token, systems);
         refresh->state = ENDPOINTS;

@@ -403,8 +403,8 @@ static struct str authority_of(const struct grpc_request *request)
 
 static nghttp2_nv header(const char *name, struct str value)
 {
-    return (nghttp2_nv){ (uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value.p, strlen(name),
-                         value.n, NGHTTP2_NV_FLAG_NONE };
+    return (nghttp2_nv){ discard_const(name), discard_const(value.p), strlen(name), value.n,
+                         NGHTTP2_NV_FLAG_NONE };
 }
 
 /* Opens the call's stream on its connection, which must be open. */

@@ -124,7 +124,7 @@ struct grpc_server {
 
 static struct stream *stream_of(const struct grpc_call *call)
 {
-    return container_of((struct grpc_call *)(uintptr_t)call, struct stream, pub);
+    return container_of(discard_const(call), struct stream, pub);
 }
 
 static void stream_release(struct stream *stream)
@@ -217,7 +217,7 @@ static void write_percent_encoded(struct buf *b, struct str s)
 
 static nghttp2_nv header(const char *name, const char *value, size_t n)
 {
-    return (nghttp2_nv){ (uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value, strlen(name), n,
+    return (nghttp2_nv){ discard_const(name), discard_const(value), strlen(name), n,
                          NGHTTP2_NV_FLAG_NONE };
 }
 

@@ -141,7 +141,7 @@ bool http_call_read_credential(const struct http_call_state *state, struct str i
 static void list_append(struct http_call_state *state, struct curl_slist **list, const char *line)
 {
     struct curl_slist *item = ARENA_NEW(&state->arena, struct curl_slist);
-    item->data = (char *)(uintptr_t)line;
+    item->data = discard_const(line);
     while (*list)
         list = &(*list)->next;
     *list = item;

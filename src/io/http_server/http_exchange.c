@@ -848,7 +848,7 @@ static struct MHD_Response *make_response(struct exchange *exchange)
     }
 
     /* The library does not write to a persistent buffer. */
-    void *bytes = (void *)(uintptr_t)whole.p;
+    void *bytes = discard_const(whole.p);
     return MHD_create_response_from_buffer(whole.n, bytes, MHD_RESPMEM_PERSISTENT);
 }
 
@@ -936,7 +936,7 @@ static void reject_request(struct exchange *exchange, int status, struct str tex
 static enum MHD_Result send_timeout_response(struct conn *conn)
 {
     struct str text = conn->abandoned_text.n ? conn->abandoned_text : conn->server->timeout_text;
-    void *bytes = (void *)(uintptr_t)text.p;
+    void *bytes = discard_const(text.p);
     set_phase(conn, CONN_WRITING);
     struct MHD_Response *response =
         MHD_create_response_from_buffer(text.n, bytes, MHD_RESPMEM_PERSISTENT);
@@ -966,7 +966,7 @@ void *exchange_begin(void *arg, const char *uri, struct MHD_Connection *mhd)
         /* The library indexes the parameters in the connection's buffer, and the old parser sends
          * no response when they fill it. That index is never used, so truncate the library's copy
          * of the query. */
-        char *library_uri = (char *)(uintptr_t)uri;
+        char *library_uri = discard_const(uri);
         library_uri[query_start + 1] = '\0';
     }
 

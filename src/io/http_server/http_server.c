@@ -661,6 +661,6 @@ void http_server_free(struct http_server *server)
     mem_free(server->workers);
     mem_free(server->accepted);
 
-    mem_free((void *)(uintptr_t)server->timeout_text.p);
+    mem_free(discard_const(server->timeout_text.p));
     http_server_release(server);
 }

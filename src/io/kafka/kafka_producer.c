@@ -184,7 +184,7 @@ static void use_background_queue(rd_kafka_t *client)
 bool kafka_producer_send(struct kafka_producer *producer, struct str key, struct str value)
 {
     return rd.produce(producer->topic, RD_KAFKA_PARTITION_UA, RD_KAFKA_MSG_F_COPY,
-                      (void *)(uintptr_t)value.p, value.n, key.p, key.n, NULL) == 0;
+                      discard_const(value.p), value.n, key.p, key.n, NULL) == 0;
 }
 
 /* ---- TLS ---- */

@@ -96,7 +96,7 @@ static void free_memory(struct tcp *conn)
         conn->head = next;
     }
     tls_client_release(conn->tls_client);
-    mem_free((void *)(uintptr_t)conn->server_name.p);
+    mem_free(discard_const(conn->server_name.p));
     mem_free(conn);
 }
 

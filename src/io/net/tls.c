@@ -134,8 +134,7 @@ static bool make_priority(gnutls_priority_t *out, const struct tls_server_spec *
 
 static gnutls_datum_t datum(struct str text)
 {
-    return (gnutls_datum_t){ .data = (unsigned char *)(uintptr_t)text.p,
-                             .size = u32_from_size(text.n) };
+    return (gnutls_datum_t){ .data = discard_const(text.p), .size = u32_from_size(text.n) };
 }
 
 /* Gives GnuTLS the certificates in the order of the file. Its own loader would drop those that do

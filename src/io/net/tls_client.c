@@ -481,7 +481,7 @@ static void on_state_change(const SSL *ssl, int where, int value)
 
     /* libcurl gives no earlier access to the connection than this callback. */
     if ((where & SSL_CB_HANDSHAKE_START) && handshake->sessions && SSL_in_before(ssl))
-        offer_session(handshake, (SSL *)(uintptr_t)ssl);
+        offer_session(handshake, discard_const(ssl));
     if (where & SSL_CB_HANDSHAKE_DONE)
         handshake->finished = true;
 

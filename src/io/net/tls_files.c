@@ -69,5 +69,5 @@ bool tls_files_changed(struct watched_file files[TLS_FILES])
 void tls_files_deinit(struct watched_file files[TLS_FILES])
 {
     for (size_t i = 0; i < TLS_FILES; i++)
-        mem_free((void *)(uintptr_t)files[i].path.p);
+        mem_free(discard_const(files[i].path.p));
 }

@@ -108,7 +108,7 @@ void tls_trust_release(struct tls_trust *trust)
         return;
     for (size_t i = 0; i < trust->count; i++) {
         X509_free(atomic_load(&trust->anchors[i].decoded));
-        mem_free((void *)(uintptr_t)trust->anchors[i].der.p);
+        mem_free(discard_const(trust->anchors[i].der.p));
     }
     mem_free(trust->anchors);
     mem_free(trust);

@@ -218,7 +218,7 @@ static void complete(void *arg)
 
 static char *copy_string(struct command *command, struct str text)
 {
-    return (char *)(uintptr_t)arena_cstr(&command->arena, text);
+    return discard_const(arena_cstr(&command->arena, text));
 }
 
 /* Appends a "NAME=value" entry to envp unless it defines that name already. */

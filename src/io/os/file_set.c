@@ -91,7 +91,7 @@ static void file_release(struct file *file)
     if (file->text.p)
         explicit_bzero(file->text.p, file->text.n);
     buf_deinit(&file->text);
-    mem_free((void *)(uintptr_t)file->source.path.p);
+    mem_free(discard_const(file->source.path.p));
     mem_free(file);
 }
 

@@ -193,7 +193,7 @@ static void posix_unmap(struct fs *fs, struct fs_map *map)
     (void)fs;
     if (map->n) {
 
-        munmap((void *)(uintptr_t)map->p, map->n);
+        munmap(discard_const(map->p), map->n);
     }
     *map = (struct fs_map){ 0 };
 }
@@ -208,7 +208,7 @@ static void posix_forget(struct fs *fs, const struct fs_map *map, size_t from, s
     ASSERT(from <= map->n && n <= map->n - from);
     if (first < end)
         /* This is only advice, so errors are ignored. */
-        madvise((void *)(uintptr_t)(map->p + first), end - first, MADV_DONTNEED);
+        madvise(discard_const(map->p + first), end - first, MADV_DONTNEED);
 }
 
 static bool posix_stat(struct fs *fs, struct str path, struct fs_stat *out, struct err *err)

@@ -15,7 +15,7 @@ bool fd_passing_send(int sock, const void *bytes, size_t size, const int *fds, s
 {
     ASSERT(size > 0 && count <= FD_PASSING_MAX);
     struct control control = { 0 };
-    struct iovec iov = { (void *)(uintptr_t)bytes, size };
+    struct iovec iov = { discard_const(bytes), size };
     struct msghdr message = { .msg_iov = &iov, .msg_iovlen = 1 };
 
     if (count) {

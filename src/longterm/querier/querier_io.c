@@ -63,7 +63,7 @@ struct joined_set {
 
 static struct view_querier *querier_of(const struct querier *q)
 {
-    return (struct view_querier *)(void *)((char *)(uintptr_t)q -
+    return (struct view_querier *)(void *)((char *)discard_const(q) -
                                            offsetof(struct view_querier, base));
 }
 
@@ -486,8 +486,8 @@ static struct store_request request_of(const struct view_querier *querier,
     }
 
     if (options->dedup)
-        request.without = (struct strs){ (struct str *)(uintptr_t)options->replica_labels.v,
-                                         options->replica_labels.n };
+        request.without =
+            (struct strs){ discard_const(options->replica_labels.v), options->replica_labels.n };
     return request;
 }
 

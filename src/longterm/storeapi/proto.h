@@ -39,7 +39,7 @@ static inline struct str proto_to_str(ProtobufCBinaryData text)
 
 static inline ProtobufCBinaryData proto_from_str(struct str text)
 {
-    return (ProtobufCBinaryData){ .len = text.n, .data = (uint8_t *)(uintptr_t)text.p };
+    return (ProtobufCBinaryData){ .len = text.n, .data = discard_const(text.p) };
 }
 
 struct str *proto_to_strs(struct arena *arena, const ProtobufCBinaryData *texts, size_t n);

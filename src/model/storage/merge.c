@@ -264,7 +264,7 @@ static bool merged_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_vi
         ok = visit(arg, &list.v[i], err);
 
     for (size_t i = 0; i < list.n; i++)
-        mem_free((void *)(uintptr_t)list.v[i].bytes.p);
+        mem_free(discard_const(list.v[i].bytes.p));
     mem_free(list.v);
     return ok;
 }

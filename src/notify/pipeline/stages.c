@@ -909,8 +909,7 @@ static bool build_notification(struct stage_call *call, struct delivery *deliver
     struct notification *notification = delivery->notification;
     ASSERT(delivery->build_cursor == flush->alerts_count ||
            !refcount_is_shared(&notification->refs));
-    struct notification_alert *alerts =
-        (struct notification_alert *)(uintptr_t)notification->alerts;
+    struct notification_alert *alerts = discard_const(notification->alerts);
 
     size_t end = flush->alerts_count - delivery->build_cursor < BUILD_SLICE
                      ? flush->alerts_count

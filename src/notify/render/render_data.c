@@ -754,7 +754,7 @@ void render_data_sample(struct arena *arena, struct wire_time now, struct render
     bool ok = render_data_from_json(arena, str_c(sample), out, &(struct err){ 0 });
     ASSERT(ok);
     for (size_t i = 0; i < out->alerts_count; i++) {
-        struct render_alert *alert = (struct render_alert *)(uintptr_t)out->alerts[i];
+        struct render_alert *alert = discard_const(out->alerts[i]);
         alert->starts_at = wire_time_add_ms(now, -(int64_t)(i + 1) * 5 * 60 * 1000);
         alert->ends_at = now;
     }

@@ -14,7 +14,7 @@ void failover_window_init(struct failover_window *window, int64_t keep_ms)
 
 void buffered_request_free(struct buffered_request *buffered)
 {
-    mem_free((void *)(uintptr_t)buffered->packed.p);
+    mem_free(discard_const(buffered->packed.p));
     mem_free(buffered);
 }
 

@@ -116,7 +116,7 @@ static void close_file(struct progress_file *file)
 void progress_close(struct progress_file *file)
 {
     close_file(file);
-    mem_free((void *)(uintptr_t)file->path.p);
+    mem_free(discard_const(file->path.p));
     *file = (struct progress_file){ 0 };
 }
 

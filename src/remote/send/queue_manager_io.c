@@ -571,9 +571,9 @@ void queue_manager_free(struct queue_manager *manager)
     queue_stats_remove(&sender->stats, manager->name, manager->url);
     sender->options.release(manager->owner);
 
-    mem_free((void *)(uintptr_t)manager->name.p);
-    mem_free((void *)(uintptr_t)manager->url.p);
-    mem_free((void *)(uintptr_t)manager->hash.p);
+    mem_free(discard_const(manager->name.p));
+    mem_free(discard_const(manager->url.p));
+    mem_free(discard_const(manager->hash.p));
     mem_free(manager);
 }
 

@@ -206,7 +206,7 @@ static void endpoint_free(struct endpoint *endpoint)
     notifier_queue_deinit(&endpoint->queue);
     notifier->options.release(endpoint->owner);
     buf_deinit(&endpoint->body);
-    mem_free((void *)(uintptr_t)endpoint->url.p);
+    mem_free(discard_const(endpoint->url.p));
     mem_free(endpoint);
 }
 

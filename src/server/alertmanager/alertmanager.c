@@ -79,8 +79,7 @@ static bool prepare_config(void *arg, const struct config *config, void **prepar
     const struct compiled_config_options options = { .external_url = am->process->external_url,
                                                      .hostname = am->process->hostname,
                                                      .fs = file_snapshot_fs(am->files) };
-    *prepared =
-        compiled_config_new((struct config *)(uintptr_t)config_retain(config), &options, err);
+    *prepared = compiled_config_new(discard_const(config_retain(config)), &options, err);
     return *prepared != NULL;
 }
 

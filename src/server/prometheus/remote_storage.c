@@ -20,7 +20,7 @@ static void commit_config(void *arg, void *prepared, struct reload_commit *commi
     const struct config *config = commit->config;
     (void)prepared;
     remote_reader_apply(arg, config->prometheus.remote_read, config->prometheus.remote_read_count,
-                        config->global.prometheus.external, (void *)(uintptr_t)config);
+                        config->global.prometheus.external, discard_const(config));
     reload_committed(commit);
 }
 

@@ -42,7 +42,7 @@ static void close_logs(struct fs *fs, struct failure_logs logs)
 {
     for (size_t i = 0; i < logs.n; i++) {
         fs->close(fs, logs.v[i].file);
-        mem_free((void *)(uintptr_t)logs.v[i].path.p);
+        mem_free(discard_const(logs.v[i].path.p));
     }
     mem_free(logs.v);
 }
@@ -135,7 +135,7 @@ static void apply_change(void *arg)
     struct scrape_manager *manager = change->manager;
     const struct config *config = change->commit->config;
     const struct prometheus_config *prometheus = &config->prometheus;
-    void *owner = (void *)(uintptr_t)config;
+    void *owner = discard_const(config);
     struct scrape_job **jobs = mem_alloc_array(prometheus->jobs_count, sizeof(struct scrape_job *));
     struct discovery_consumer *consumers =
         mem_alloc_array(prometheus->jobs_count, sizeof *consumers);

@@ -114,8 +114,8 @@ static bool start_up(struct runtime *runtime, const struct runtime_mode *mode, s
             return false;
     }
 
-    if (mode->config && !reload_first(runtime->reload,
-                                      (struct config *)(uintptr_t)config_retain(mode->config), err))
+    if (mode->config &&
+        !reload_first(runtime->reload, discard_const(config_retain(mode->config)), err))
         return false;
 
     for (size_t i = 0; i < mode->components_count && !runtime_is_quitting(runtime); i++) {

@@ -449,7 +449,7 @@ static void apply_config(void *arg)
         find_self(&delivery->options, &config->prometheus.alerting);
     if (delivery->options.alerting && !self)
         warn_of_unapplied_relabeling(&config->prometheus.alerting);
-    notifier_io_apply(delivery->io, &config->prometheus.alerting, (void *)(uintptr_t)config);
+    notifier_io_apply(delivery->io, &config->prometheus.alerting, discard_const(config));
 
     mutex_lock(&delivery->lock);
     const struct config *before = delivery->config;

@@ -93,7 +93,7 @@ static void apply_config(void *arg)
     const struct config *config = service->commit->config;
     remote_sender_apply(service->sender, config->prometheus.remote_write,
                         config->prometheus.remote_write_count, config->global.prometheus.external,
-                        (void *)(uintptr_t)config);
+                        discard_const(config));
     reload_committed(service->commit);
 }
 

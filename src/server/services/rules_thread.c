@@ -136,7 +136,7 @@ static void report(void *arg, const struct rule_report *rule_report)
                                    .running_s = running_s,
                                    .failed = rule_report->err,
                                    .stats = rule_report->stats ? rule_report->stats : &none,
-                                   .arg = (void *)(uintptr_t)rule_report,
+                                   .arg = discard_const(rule_report),
                                    .origin = write_origin };
     query_log_end(worker->evaluation->rules->options.queries->log, rule_report->begun, &ran);
 }

@@ -773,7 +773,7 @@ static void outcome_of_an_earlier_incident_is_not_restored_for_a_new_one(void **
 static void load_from_disk(struct alert_spec spec)
 {
     const struct alert_update *update = update_of_spec(&replica.arena, &spec);
-    struct alert_reports *reports = (struct alert_reports *)(uintptr_t)update->reports;
+    struct alert_reports *reports = discard_const(update->reports);
     reports->local.fired_at = 0; /* The time of arrival is not saved. */
     reports->incident.period.began_at = wire_time_to_ms(spec.starts_at);
 

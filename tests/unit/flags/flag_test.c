@@ -90,12 +90,12 @@ static int teardown(void **state)
 /* Parses the NULL-terminated arguments into the globals `values`, `line` and `err`. */
 static bool parse(const struct command *program, const char *first, ...)
 {
-    char *argv[16] = { (char *)(uintptr_t)"program" };
+    char *argv[16] = { discard_const("program") };
     int argc = 1;
     va_list ap;
     va_start(ap, first);
     for (const char *a = first; a; a = va_arg(ap, const char *))
-        argv[argc++] = (char *)(uintptr_t)a;
+        argv[argc++] = discard_const(a);
     va_end(ap);
     values = (struct values){ 0 };
     err = (struct err){ 0 };

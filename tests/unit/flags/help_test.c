@@ -121,7 +121,7 @@ static const struct command strict = { .commands = strict_groups, .commands_coun
 static bool parse_by(const struct command *by, const char *words_text)
 {
     static char copy[256];
-    char *argv[16] = { (char *)(uintptr_t)"prog" };
+    char *argv[16] = { discard_const("prog") };
     int argc = 1;
     struct str rest = str_c(words_text), word;
     char *to = copy;
@@ -292,7 +292,7 @@ static void flag_of_default_subcommand_selects_that_subcommand(void **state)
 /* Returns the candidates, one per line, for a command line of the first n of a, b and c. */
 static const char *completions_for(int n, const char *a, const char *b, const char *c)
 {
-    char *argv[3] = { (char *)(uintptr_t)a, (char *)(uintptr_t)b, (char *)(uintptr_t)c };
+    char *argv[3] = { discard_const(a), discard_const(b), discard_const(c) };
     buf_reset(&out);
     command_line_complete(&program, n, argv, &out);
     buf_byte(&out, 0);

@@ -60,7 +60,7 @@ static bool parse(const char *text)
     int argc = 0;
     struct str rest = arena_printf(&arena, "program %s", text), word;
     while (str_split(&rest, ' ', &word))
-        argv[argc++] = (char *)(uintptr_t)arena_cstr(&arena, word);
+        argv[argc++] = discard_const(arena_cstr(&arena, word));
 
     values = (struct values){ .quiet = false };
     line = (struct command_line){ .arena = &arena, .values = &values, .rejects_typos = true };

@@ -67,7 +67,7 @@ static bool strict_read(struct series *s, int64_t mint, int64_t maxt, struct col
 static struct str intern_string(struct str text)
 {
     if (!map_get(&store.texts, text))
-        map_put(&store.texts, text, (void *)(uintptr_t)text.p);
+        map_put(&store.texts, text, discard_const(text.p));
     return str_of(map_get(&store.texts, text), text.n);
 }
 

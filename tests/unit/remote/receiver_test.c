@@ -113,7 +113,7 @@ static void write_request(void)
     struct str m = message(is_v1 ? "prometheus.WriteRequest" : "write_v2.Request");
     receiver_write(w.receiver, is_v1 ? WRITE_V1 : WRITE_V2, scenario_arena(), m, w.now, &response);
     print_response(&response);
-    mem_free((void *)(uintptr_t)m.p);
+    mem_free(discard_const(m.p));
 }
 
 /* receive-otlp: sends an OTLP request. The options abbreviate those of the configuration. */

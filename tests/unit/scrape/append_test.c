@@ -93,7 +93,7 @@ static int tear_down(void **state)
 {
     struct fixture *w = *state;
     for (size_t i = 0; i < w->store.n; i++)
-        mem_free((void *)(uintptr_t)w->store.names[i].p);
+        mem_free(discard_const(w->store.names[i].p));
     buf_deinit(&w->store.text);
     scrape_cache_deinit(&w->cache);
     scrape_append_deinit(&w->scrape_append);

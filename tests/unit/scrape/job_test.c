@@ -70,7 +70,7 @@ static void configure(void)
     given_config(&w.config);
     for (size_t i = 0; i < w.config->prometheus.jobs_count; i++) {
         jobs[i] = scrape_job_new(w.config->prometheus.jobs[i],
-                                 (void *)(uintptr_t)config_retain(w.config), release_config);
+                                 discard_const(config_retain(w.config)), release_config);
         scrape_job_release(scrape_job_retain(jobs[i]));
         if (scenario_has("accept"))
             scenario_print("%.*s", STR_ARG(jobs[i]->accept));

@@ -20,7 +20,7 @@ static bool change_selector(void *arg, const struct promql_node *node)
         return true;
 
     /* Casting away const is safe, because this subcommand owns the expression. */
-    struct matchers *matchers = &((struct promql_node *)(uintptr_t)node)->u.selector.matchers;
+    struct matchers *matchers = &((struct promql_node *)discard_const(node))->u.selector.matchers;
     struct matcher *changed =
         arena_alloc_array(change->ctl->arena, matchers->n + 1, sizeof *changed);
     size_t count = 0;

@@ -234,7 +234,7 @@ static void configure(void)
     given_config(&fixture.config);
     for (size_t i = 0; i < fixture.config->prometheus.jobs_count; i++)
         jobs[i] = scrape_job_new(fixture.config->prometheus.jobs[i],
-                                 (void *)(uintptr_t)config_retain(fixture.config), release_config);
+                                 discard_const(config_retain(fixture.config)), release_config);
     scrape_pools_apply(fixture.v1.targets.pools, jobs, fixture.config->prometheus.jobs_count);
 }
 

@@ -67,7 +67,7 @@ static int teardown(void **state)
 
 static gnutls_datum_t datum_of(struct str s)
 {
-    return (gnutls_datum_t){ (unsigned char *)(uintptr_t)s.p, (unsigned)s.n };
+    return (gnutls_datum_t){ discard_const(s.p), (unsigned)s.n };
 }
 
 static bool verifies(gnutls_sign_algorithm_t scheme, struct str message, struct str signature)

@@ -46,7 +46,7 @@ static void print_outcome(struct str shown, struct str text)
     else if (effort)
         scenario_print("%s  effort %zu", shown.p, effort);
     buf_deinit(&out);
-    mem_free((void *)(uintptr_t)pattern.p);
+    mem_free(discard_const(pattern.p));
 }
 
 /* check PATTERN...: prints nothing for a pattern that is unchanged and has no compile effort. */

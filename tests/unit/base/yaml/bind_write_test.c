@@ -47,7 +47,7 @@ static bool parse_word(struct binding *b, struct str text, void *out, struct err
 {
     *(struct str *)out = text;
     if (str_starts(text, STR("held")))
-        bind_cleanup_add(b, release, (void *)(uintptr_t)text.p);
+        bind_cleanup_add(b, release, discard_const(text.p));
     if (str_eq(text, STR("placed")))
         return err_set_at(err, ERR_INVALID, 77, 7, "a word that knows its place");
     return !str_eq(text, STR("bad")) || err_set(err, ERR_INVALID, "a bad word");

@@ -255,11 +255,12 @@ static struct expfmt_parser parser_of(enum expfmt_syntax syntax, struct str body
 
 static void parser_end(struct expfmt_parser *parser)
 {
-    mem_free((void *)(uintptr_t)parser->text.p);
+    mem_free(discard_const(parser->text.p));
     expfmt_parser_deinit(parser);
 }
 
-/* Returns the mark of an entry: the hash and length by which the next scrape recognizes its line. */
+/* Returns the mark of an entry: the hash and length by which the next scrape recognizes its
+ * line. */
 static struct expfmt_mark mark_of(enum expfmt_syntax syntax, struct str body, int index,
                                   bool type_and_unit)
 {

@@ -355,7 +355,7 @@ struct source {
 
 static struct source *source_of(const struct querier *q)
 {
-    return (struct source *)(uintptr_t)q;
+    return discard_const(q);
 }
 
 static bool source_succeeds_at(const struct source *s, size_t at, struct err *err)

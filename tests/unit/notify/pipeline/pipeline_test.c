@@ -168,7 +168,7 @@ static void expect_subsets_are_deduplicated(size_t count, uint64_t random_bits)
 {
     struct alert_slot **alerts = fire_numbered_alerts(count);
     for (size_t i = 0; i < count; i++) {
-        struct alert *writable = (struct alert *)(uintptr_t)alerts[i]->value;
+        struct alert *writable = discard_const(alerts[i]->value);
         writable->nflog_hash = rng_u64(&fixture.rng) & random_bits;
     }
     flush_and_deliver(alerts, count);

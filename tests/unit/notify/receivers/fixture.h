@@ -34,7 +34,7 @@ static inline void configure(enum receiver_kind kind, const char *yaml)
 
 static inline struct notification_alert *notified_alert(size_t index)
 {
-    return (struct notification_alert *)(uintptr_t)&notification->alerts[index];
+    return discard_const(&notification->alerts[index]);
 }
 
 static inline void resolve_alerts(void)
