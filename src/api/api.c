@@ -226,7 +226,7 @@ static void run_op_done(void *arg)
         charge_view(call);
 
     /* A header leaves Alertmanager's response body unchanged. See RFC 7234, section 5.5. */
-    if (call->op.is_unsaved)
+    if (call->op.silence.is_unsaved)
         http_response_header(
             call->res, STR("Warning"),
             STR("299 tocsin \"The change is in effect, but the server cannot write it to disk now. "

@@ -21,27 +21,24 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* Operation types, with the fields of the operation that each one reads (in) and sets (out). */
+/* Operation types, with the members of struct api_op that each one uses. */
 enum api_op_type {
-    API_PUT_ALERTS, /* in: specs, heartbeat */
-    API_ALERTS,   /* out: a retained view without groups, or NULL before the first configuration. */
-    API_GROUPS,   /* out: a retained view with groups, once the dispatcher has loaded. */
-    API_SILENCES, /* out: silences, retained */
-    API_SILENCE_GET,    /* in: id; out: the retained silence. Fails if it does not exist. */
-    API_SILENCE_SET,    /* in: silence_spec; out: id_out */
-    API_SILENCE_EXPIRE, /* in: id */
-    API_STATUS,         /* out: cluster */
-    /* out: cluster, and nodes with this replica and all live or failed peers, by name. */
-    API_NODES,
-    API_HISTORY,        /* out: history */
-    API_HEARTBEATS,     /* out: heartbeats */
-    API_NFLOG,          /* out: snapshot */
-    API_ALERT_SNAPSHOT, /* out: snapshot */
-    API_ATTEMPTS,       /* out: attempts */
-    /* in: new_alert, incident_alerts; out: history, incidents, inhibited_by; in and out:
-     * alert_routes. */
-    API_DELIVERIES,
-    API_COLLECT, /* Updates the gauges that require a scan of the state. */
+    API_PUT_ALERTS,     /* put_alerts */
+    API_ALERTS,         /* view, without groups. It is NULL before the first configuration. */
+    API_GROUPS,         /* view, with groups, once the dispatcher has loaded. */
+    API_SILENCES,       /* silences */
+    API_SILENCE_GET,    /* silence. Fails if it does not exist. */
+    API_SILENCE_SET,    /* silence */
+    API_SILENCE_EXPIRE, /* silence */
+    API_STATUS,         /* cluster */
+    API_NODES,          /* cluster, nodes */
+    API_HISTORY,        /* history */
+    API_HEARTBEATS,     /* heartbeats */
+    API_NFLOG,          /* snapshot */
+    API_ALERT_SNAPSHOT, /* snapshot */
+    API_ATTEMPTS,       /* attempts */
+    API_DELIVERIES,     /* deliveries, history */
+    API_COLLECT,        /* Updates the gauges that require a scan of the state. */
     API_RELOAD,
 };
 
@@ -112,7 +109,50 @@ struct api_alert_route { /* One alert on one of its matching routes. */
     size_t logged_count;
 };
 
-/* One backend operation with its inputs and results. */
+/* The inputs of API_PUT_ALERTS. */
+struct api_put_alerts_op {
+    const struct alert_spec *specs;
+    size_t specs_count;
+    const struct alert_publication *publication; /* Set if specs come from a local rule group. */
+    struct str heartbeat;                        /* The name of a heartbeat to ping, or empty. */
+};
+
+/* The inputs and results of the operations on one silence. */
+struct api_silence_op {
+    struct str id;            /* The silence to get or expire. */
+    struct silence_spec spec; /* The silence to set. */
+
+    const struct silence *found;     /* The result of API_SILENCE_GET, retained. */
+    char stored_id[SILENCE_ID_TEXT]; /* The result of API_SILENCE_SET. */
+    bool is_unsaved; /* The silence was changed, but the change is not on the disk. */
+};
+
+/* The inputs and results of API_DELIVERIES. Each of its three questions is optional. */
+struct api_deliveries_op {
+    const uint64_t *incident_alerts; /* See dispatch_read_incident(). */
+    size_t incident_alerts_count;
+    struct incident_record *incidents; /* out: one for each of incident_alerts. */
+
+    struct labels new_alert;  /* The labels of an alert that is not firing. */
+    fingerprint inhibited_by; /* out: the alert that would inhibit new_alert, or 0. */
+
+    struct api_alert_route **alert_routes; /* The backend fills in their results. */
+    size_t alert_routes_count;
+};
+
+/* This replica and all live or failed peers, sorted by name. */
+struct api_nodes {
+    const struct api_node *v;
+    size_t n;
+};
+
+struct api_heartbeats {
+    const struct heartbeat_status *v;
+    size_t n;
+};
+
+/* One backend operation. A handler can submit it several times with different types, and keeps the
+ * earlier results, so the members for the types do not form a union. */
 struct api_op {
     enum api_op_type type;
     void (*done)(struct api_op *op);
@@ -124,39 +164,24 @@ struct api_op {
     struct arena *arena; /* Holds the strings of the result. */
     struct wire_time now;
 
-    /* Inputs. */
-    const struct alert_spec *specs;
-    size_t specs_count;
-    const struct alert_publication *publication; /* Set if specs come from a local rule group. */
-    struct str heartbeat;                        /* The name of a heartbeat to ping, or empty. */
-    struct str id;
-    struct silence_spec silence_spec;
-    struct labels new_alert;         /* The labels of an alert that is not firing, or none. */
-    const uint64_t *incident_alerts; /* See dispatch_read_incident(). */
-    size_t incident_alerts_count;
-
-    /* Results. */
+    void *state; /* Private state of the handler. */
     bool ok;
-    bool is_unsaved; /* A silence was changed, but the change is not on the disk. */
     struct err err;
-    struct dispatch_view *view;
-    struct silence_view *silences;
-    const struct silence *silence;
-    char id_out[SILENCE_ID_TEXT];
+
+    /* Operations with inputs. */
+    struct api_put_alerts_op put_alerts;
+    struct api_silence_op silence;
+    struct api_deliveries_op deliveries;
+
+    /* The results of the operations without inputs. */
+    struct dispatch_view *view;    /* Retained. */
+    struct silence_view *silences; /* Retained. */
     struct api_cluster cluster;
-    const struct api_node *nodes;
-    size_t nodes_count;
-    const struct heartbeat_status *heartbeats;
-    size_t heartbeats_count;
+    struct api_nodes nodes;
+    struct api_heartbeats heartbeats;
     struct history_view *history;
     struct buf snapshot; /* The contents of a snapshot file. The handler always frees it. */
     struct dispatch_attempts attempts;
-    struct incident_record *incidents; /* One for each of incident_alerts. */
-    fingerprint inhibited_by;          /* The alert that would inhibit new_alert, or 0. */
-    struct api_alert_route **alert_routes;
-    size_t alert_routes_count;
-
-    void *state; /* Private state of the handler. */
 };
 
 struct api_backend {

@@ -128,8 +128,8 @@ static void submit(struct self_monitor *monitor, struct wire_time now, size_t n)
                                         .user = monitor,
                                         .arena = &monitor->arena,
                                         .now = now,
-                                        .specs = monitor->specs,
-                                        .specs_count = n };
+                                        .put_alerts.specs = monitor->specs,
+                                        .put_alerts.specs_count = n };
     atomic_store(&monitor->is_sending, true);
     alertmanager_submit(monitor->options.alerts, &monitor->request);
 }

@@ -84,12 +84,12 @@ static void on_stored(struct api_op *op)
         return;
     }
 
-    api_audit_detail(call, "silence_id", str_of(op->id_out, SILENCE_ID_TEXT));
+    api_audit_detail(call, "silence_id", str_of(op->silence.stored_id, SILENCE_ID_TEXT));
 
     struct json_writer writer;
     api_body_begin(call, &writer);
     jw_object(&writer);
-    jw_kv(&writer, STR("id"), str_of(op->id_out, SILENCE_ID_TEXT));
+    jw_kv(&writer, STR("id"), str_of(op->silence.stored_id, SILENCE_ID_TEXT));
     jw_kv_u64(&writer, STR("alerts"), state->spec.alerts_count);
     api_write_time(&writer, STR("expiresAt"), state->spec.expires_at);
     jw_object_end(&writer);
@@ -149,7 +149,7 @@ static void on_alerts(struct api_op *op)
         .created_by = request->created_by,
         .comment = request->comment,
     };
-    op->silence_spec = ack_encode(call->req->arena, &state->spec);
+    op->silence.spec = ack_encode(call->req->arena, &state->spec);
     api_submit(call, API_SILENCE_SET, on_stored);
 }
 

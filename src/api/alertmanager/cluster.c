@@ -55,14 +55,14 @@ static uint64_t majority_value(const struct api_op *op, uint64_t shard,
 {
     uint64_t best = 0;
     size_t best_count = 0;
-    for (size_t i = 0; i < op->nodes_count; i++) {
-        const struct api_node *node = &op->nodes[i];
+    for (size_t i = 0; i < op->nodes.n; i++) {
+        const struct api_node *node = &op->nodes.v[i];
         if (!votes(node, shard))
             continue;
 
         size_t count = 0;
-        for (size_t k = 0; k < op->nodes_count; k++)
-            if (votes(&op->nodes[k], shard) && value_of(&op->nodes[k]) == value_of(node))
+        for (size_t k = 0; k < op->nodes.n; k++)
+            if (votes(&op->nodes.v[k], shard) && value_of(&op->nodes.v[k]) == value_of(node))
                 count++;
         if (count > best_count || (count == best_count && node->self)) {
             best_count = count;
@@ -107,8 +107,8 @@ static struct str clock_problem(struct arena *arena, int64_t offset_ms)
 static struct str unreached_peers_problem(const struct api_op *op)
 {
     size_t failed = op->cluster.failed_count;
-    for (size_t i = 0; i < op->nodes_count && failed; i++)
-        if (!op->nodes[i].up)
+    for (size_t i = 0; i < op->nodes.n && failed; i++)
+        if (!op->nodes.v[i].up)
             failed--;
     if (failed == 0)
         return STR_EMPTY;
@@ -142,8 +142,8 @@ static struct str sharing_problem(const struct api_op *op, const struct api_node
     if (!str_eq(peer->alert_sharing, STR("different-configuration")))
         return STR_EMPTY;
 
-    for (size_t i = 0; i < op->nodes_count; i++) {
-        const struct api_node *local = &op->nodes[i];
+    for (size_t i = 0; i < op->nodes.n; i++) {
+        const struct api_node *local = &op->nodes.v[i];
         if (local->self && local->config == node->config)
             return STR(
                 "has other template files or variables than this replica, so they share no alerts");
@@ -302,11 +302,11 @@ static void on_nodes(struct api_op *op)
     jw_object(&w);
     jw_kv(&w, STR("status"), op->cluster.status);
     jw_key_array(&w, STR("replicas"));
-    for (size_t i = 0; i < op->nodes_count; i++) {
-        const struct api_node *node = &op->nodes[i];
+    for (size_t i = 0; i < op->nodes.n; i++) {
+        const struct api_node *node = &op->nodes.v[i];
 
         /* Consecutive replicas of one shard have the same majority, so it is not computed again. */
-        if (i == 0 || node->shard != op->nodes[i - 1].shard) {
+        if (i == 0 || node->shard != op->nodes.v[i - 1].shard) {
             majority.config = majority_value(op, node->shard, votes_on_config, config_of);
             majority.rules = majority_value(op, node->shard, votes_on_rules, rules_of);
             majority.labels = majority_value(op, node->shard, votes_on_labels, labels_hash_of);

@@ -263,9 +263,9 @@ void api_read_incidents(const struct api_op *op, const struct map64 *only, struc
     for (size_t cursor = 0; only && map64_next(only, &cursor);)
         history_view_select_alert(op->history, map64_key_at(only, cursor));
     history_view_visit(op->history, read_record, &(struct record_reader){ op->user, only, set });
-    for (size_t i = 0; i < op->incident_alerts_count && !api_cancelled(op->user); i++)
-        if (op->incidents[i].deliveries_count)
-            incident_set_add(set, &op->incidents[i]);
+    for (size_t i = 0; i < op->deliveries.incident_alerts_count && !api_cancelled(op->user); i++)
+        if (op->deliveries.incidents[i].deliveries_count)
+            incident_set_add(set, &op->deliveries.incidents[i]);
 }
 
 struct str api_outcome_name(const struct incident_record *record,

@@ -62,7 +62,7 @@ void delivery_index_write_results(struct delivery_index *index,
  * current groups for which it is failing. */
 void delivery_index_write_integrations(struct delivery_index *index);
 
-/* Adds the records in op->history and op->incidents to the set. `only` is as for
+/* Adds the records in op->history and op->deliveries.incidents to the set. `only` is as for
  * incident_set_add_event(), and the view is restricted to those alerts. The result is incomplete if
  * the call is cancelled. */
 void api_read_incidents(const struct api_op *op, const struct map64 *only,

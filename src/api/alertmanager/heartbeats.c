@@ -23,8 +23,8 @@ static void on_heartbeats(struct api_op *op)
     struct json_writer writer;
     api_body_begin(call, &writer);
     jw_array(&writer);
-    for (size_t i = 0; i < op->heartbeats_count; i++) {
-        const struct heartbeat_status *heartbeat = &op->heartbeats[i];
+    for (size_t i = 0; i < op->heartbeats.n; i++) {
+        const struct heartbeat_status *heartbeat = &op->heartbeats.v[i];
         jw_object(&writer);
         jw_kv(&writer, STR("name"), heartbeat->name);
         jw_kv(&writer, STR("state"), state_name(heartbeat));
@@ -81,6 +81,6 @@ void api_post_heartbeat(struct api_call *call)
         return;
     }
 
-    call->op.heartbeat = name;
+    call->op.put_alerts.heartbeat = name;
     api_submit(call, API_PUT_ALERTS, on_ping_stored);
 }

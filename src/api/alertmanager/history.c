@@ -393,9 +393,9 @@ static void on_alerts(struct api_op *op)
             !api_matches(request->call, &request->filters, alert_labels(alert, &request->scratch)))
             continue;
         select_alert(request, alert->fp)->stored = alert;
-        hashes[op->incident_alerts_count++] = alert->nflog_hash;
+        hashes[op->deliveries.incident_alerts_count++] = alert->nflog_hash;
     }
-    op->incident_alerts = hashes;
+    op->deliveries.incident_alerts = hashes;
     api_submit(request->call, API_DELIVERIES, on_records);
 }
 

@@ -635,8 +635,8 @@ static void on_attempts(struct api_op *op)
     uint64_t *alerts = arena_alloc_array(incident->listing.arena, count, sizeof *alerts);
     for (size_t i = 0; i < count; i++)
         alerts[i] = incident->members[i]->row->alert->nflog_hash;
-    op->incident_alerts = alerts;
-    op->incident_alerts_count = count;
+    op->deliveries.incident_alerts = alerts;
+    op->deliveries.incident_alerts_count = count;
     api_submit(op->user, API_DELIVERIES, on_history);
 }
 
@@ -657,8 +657,8 @@ static void on_silences(struct api_op *op)
     for (size_t i = 0; i < listing->view->groups_count && !api_cancelled(listing->call); i++)
         add_group_lookups(incident, &listing->view->groups[i]);
 
-    op->alert_routes = incident->lookups;
-    op->alert_routes_count = incident->lookups_count;
+    op->deliveries.alert_routes = incident->lookups;
+    op->deliveries.alert_routes_count = incident->lookups_count;
     api_submit(op->user, API_ATTEMPTS, on_attempts);
 }
 

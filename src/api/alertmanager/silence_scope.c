@@ -141,7 +141,7 @@ static void on_silence(struct api_op *op)
         return;
 
     /* A silence can both match alerts and acknowledge others. It must then pass both checks. */
-    const struct silence *silence = op->silence;
+    const struct silence *silence = op->silence.found;
     const bool is_ack = ack_decode(silence, &check->ack);
     const bool is_only_ack = is_ack && silence->sets_count == 1 && ack_is_marker_set(silence->sets);
     const bool is_permitted =

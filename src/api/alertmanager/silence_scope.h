@@ -15,8 +15,9 @@ bool silence_scope_permits_alert(const struct access_scopes *scopes, const struc
  * 403. */
 MUST_CHECK bool silence_scope_check_posted(struct api_call *call, const struct silence_spec *spec);
 
-/* Calls proceed if the client may change or expire the stored silence with the ID call->op.id, and
- * otherwise responds with an error. It may submit operations, and uses call->op.state. */
+/* Calls proceed if the client may change or expire the stored silence with the ID
+ * call->op.silence.id, and otherwise responds with an error. It may submit operations, and uses
+ * call->op.state. */
 void silence_scope_check_stored(struct api_call *call, void (*proceed)(struct api_call *call));
 
 /* Responds with status 403 and a message that states the problem and the client's scopes. */

@@ -267,7 +267,7 @@ static void on_silence(struct api_op *op)
         return;
 
     /* Responding frees op, so keep the pointer for the release below. */
-    const struct silence *silence = op->silence;
+    const struct silence *silence = op->silence.found;
     if (silence->sets_count > 1) {
         reject_multiple_sets(call, silence);
     } else {
@@ -281,14 +281,14 @@ static void on_silence(struct api_op *op)
 
 void api_get_silence(struct api_call *call)
 {
-    call->op.id = http_route_param(&call->route, STR("silenceID"));
+    call->op.silence.id = http_route_param(&call->route, STR("silenceID"));
     api_submit(call, API_SILENCE_GET, on_silence);
 }
 
 static void on_stored(struct api_op *op)
 {
     struct api_call *call = op->user;
-    silence_spec_deinit(&op->silence_spec);
+    silence_spec_deinit(&op->silence.spec);
     if (!op->ok) {
         int status = 400;
         if (op->err.code == ERR_NOT_FOUND)
@@ -299,10 +299,11 @@ static void on_stored(struct api_op *op)
         return;
     }
 
-    api_audit_detail(call, "silence_id",
-                     arena_printf(call->req->arena, "%.*s", SILENCE_ID_TEXT, op->id_out));
-    struct str body =
-        arena_printf(call->req->arena, "{\"silenceID\":\"%.*s\"}\n", SILENCE_ID_TEXT, op->id_out);
+    api_audit_detail(
+        call, "silence_id",
+        arena_printf(call->req->arena, "%.*s", SILENCE_ID_TEXT, op->silence.stored_id));
+    struct str body = arena_printf(call->req->arena, "{\"silenceID\":\"%.*s\"}\n", SILENCE_ID_TEXT,
+                                   op->silence.stored_id);
     api_respond_json(call, 200, body);
 }
 
@@ -337,18 +338,18 @@ static bool check_interval(const struct config *config, const struct silence_spe
                    bind_quote(name).text);
 }
 
-/* Decodes the body into call->op.silence_spec. Calls proceed if the client may store that silence,
+/* Decodes the body into call->op.silence.spec. Calls proceed if the client may store that silence,
  * and otherwise responds with an error. */
 static void admit_silence(struct api_call *call, void (*proceed)(struct api_call *call))
 {
     struct api_rejection rejection = { 0 };
     struct err err = { 0 };
-    if (!silence_decode(call->req->arena, call->req->body, &call->op.silence_spec, &rejection)) {
+    if (!silence_decode(call->req->arena, call->req->body, &call->op.silence.spec, &rejection)) {
         api_respond_rejection(call, &rejection);
         return;
     }
 
-    const struct silence_spec *spec = &call->op.silence_spec;
+    const struct silence_spec *spec = &call->op.silence.spec;
     const struct access_policy *policy = call->access.policy;
     if (call->audited_route.n)
         audit_silence(call, spec);
@@ -362,8 +363,8 @@ static void admit_silence(struct api_call *call, void (*proceed)(struct api_call
     }
 
     if (call->user.n)
-        call->op.silence_spec.created_by = call->user;
-    call->op.id = spec->id;
+        call->op.silence.spec.created_by = call->user;
+    call->op.silence.id = spec->id;
     if (spec->id.n)
         silence_scope_check_stored(call, proceed);
     else
@@ -374,9 +375,9 @@ static void admit_silence(struct api_call *call, void (*proceed)(struct api_call
 static bool compile_silence(struct api_call *call)
 {
     struct err err = { 0 };
-    if (silence_spec_compile(&call->op.silence_spec, call->api->mode, call->api->memory, &err))
+    if (silence_spec_compile(&call->op.silence.spec, call->api->mode, call->api->memory, &err))
         return true;
-    silence_spec_deinit(&call->op.silence_spec);
+    silence_spec_deinit(&call->op.silence.spec);
     api_respond_failure(call, 400, "Failed to create silence", err_text(&err));
     return false;
 }
@@ -396,7 +397,7 @@ static void confirm_silence(struct api_call *call)
 {
     if (!compile_silence(call))
         return;
-    silence_spec_deinit(&call->op.silence_spec);
+    silence_spec_deinit(&call->op.silence.spec);
     api_respond_empty(call, 200);
 }
 
@@ -424,7 +425,7 @@ static void expire_silence(struct api_call *call)
 
 void api_delete_silence(struct api_call *call)
 {
-    call->op.id = http_route_param(&call->route, STR("silenceID"));
-    api_audit_detail(call, "silence_id", call->op.id);
+    call->op.silence.id = http_route_param(&call->route, STR("silenceID"));
+    api_audit_detail(call, "silence_id", call->op.silence.id);
     silence_scope_check_stored(call, expire_silence);
 }

@@ -181,8 +181,8 @@ static void post_alerts(struct api_call *call)
     counter_add_shared(&call->api->stats.received_resolved, decoded->resolved);
     counter_add_shared(&call->api->stats.invalid, decoded->invalid);
 
-    call->op.specs = decoded->specs;
-    call->op.specs_count = decoded->specs_count;
+    call->op.put_alerts.specs = decoded->specs;
+    call->op.put_alerts.specs_count = decoded->specs_count;
     call->op.state = decoded;
 
     /* With nothing to store, respond as if the backend had succeeded. */

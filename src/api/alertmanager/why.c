@@ -1302,7 +1302,7 @@ static void on_deliveries(struct api_op *op)
         why->subjects[i].omissions =
             omissions_of(why, &why->subjects[i], history_view_extent(op->history));
         why->subjects[i].muted_by =
-            describe_muting(why, &why->subjects[i], i == 0 ? op->inhibited_by : 0);
+            describe_muting(why, &why->subjects[i], i == 0 ? op->deliveries.inhibited_by : 0);
     }
     history_view_visit(op->history, read_details, why);
     history_view_free(op->history);
@@ -1329,23 +1329,24 @@ static void on_firing_history(struct api_op *op)
     history_view_free(op->history);
     op->history = NULL;
     if (!why->subjects[0].firing)
-        op->new_alert = why->subjects[0].labels;
+        op->deliveries.new_alert = why->subjects[0].labels;
 
-    op->alert_routes = arena_alloc_array(why->listing.arena, ALERTS_MAX * PATHS_MAX,
-                                         sizeof(struct api_alert_route *));
+    op->deliveries.alert_routes = arena_alloc_array(why->listing.arena, ALERTS_MAX * PATHS_MAX,
+                                                    sizeof(struct api_alert_route *));
     struct ack_index *acks = ack_index_new(why->silences, why->listing.now);
     for (struct subject *subject = why->subjects; subject < why->subjects + why->subjects_count;
          subject++) {
         subject->fp = labels_fingerprint(subject->labels);
         map64_put(&why->by_fingerprint, subject->fp, subject);
-        why->alerts[op->incident_alerts_count++] = labels_nflog_hash(subject->labels);
+        why->alerts[op->deliveries.incident_alerts_count++] = labels_nflog_hash(subject->labels);
         subject->acknowledged = describe_ack(why, acks, subject);
         find_routes(why, subject);
         for (size_t i = 0; i < subject->paths_count; i++)
-            op->alert_routes[op->alert_routes_count++] = &subject->paths[i].lookup;
+            op->deliveries.alert_routes[op->deliveries.alert_routes_count++] =
+                &subject->paths[i].lookup;
     }
     ack_index_free(acks);
-    op->incident_alerts = why->alerts;
+    op->deliveries.incident_alerts = why->alerts;
     api_submit(op->user, API_DELIVERIES, on_deliveries);
 }
 

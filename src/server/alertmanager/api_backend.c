@@ -25,13 +25,13 @@ static void submit_write(struct alert_thread *thread, struct api_op *op,
     struct engine_request *request = ARENA_NEW(op->arena, struct engine_request);
     *request = (struct engine_request){ .kind = kind,
                                         .user = op,
-                                        .specs = op->specs,
-                                        .specs_count = op->specs_count,
-                                        .publication = op->publication,
-                                        .heartbeat = op->heartbeat,
-                                        .silence = &op->silence_spec,
-                                        .id = op->id,
-                                        .id_out = op->id_out,
+                                        .specs = op->put_alerts.specs,
+                                        .specs_count = op->put_alerts.specs_count,
+                                        .publication = op->put_alerts.publication,
+                                        .heartbeat = op->put_alerts.heartbeat,
+                                        .silence = &op->silence.spec,
+                                        .id = op->silence.id,
+                                        .id_out = op->silence.stored_id,
                                         .err = &op->err };
     alert_thread_step(thread,
                       (struct replica_event){ .kind = REPLICA_REQUEST, .request = request });
@@ -40,7 +40,7 @@ static void submit_write(struct alert_thread *thread, struct api_op *op,
 void alert_thread_respond_write(struct engine_request *request)
 {
     struct api_op *op = request->user;
-    op->is_unsaved = request->is_unsaved;
+    op->silence.is_unsaved = request->is_unsaved;
 
     /* If some alerts exceeded the memory budget, the client gets an error although the others were
      * stored. */
@@ -122,9 +122,9 @@ static void start_view(struct alert_thread *thread, struct api_op *op)
 static void get_silence(struct alert_thread *thread, struct api_op *op)
 {
     const struct silence *silence =
-        silence_store_get(alert_engine_silences(thread->engine), op->id);
+        silence_store_get(alert_engine_silences(thread->engine), op->silence.id);
     if (silence)
-        op->silence = silence_retain(silence);
+        op->silence.found = silence_retain(silence);
     else
         err_set(&op->err, ERR_NOT_FOUND, "silence not found");
     respond(op, silence != NULL);
@@ -230,9 +230,9 @@ static void get_cluster(struct alert_thread *thread, struct api_op *op)
 static void get_nodes(struct alert_thread *thread, struct engine_time now, struct api_op *op)
 {
     const struct replica_status *statuses =
-        replica_statuses(thread->replica, now, op->arena, &op->nodes_count);
-    struct api_node *nodes = arena_alloc_array(op->arena, op->nodes_count, sizeof *nodes);
-    for (size_t i = 0; i < op->nodes_count; i++)
+        replica_statuses(thread->replica, now, op->arena, &op->nodes.n);
+    struct api_node *nodes = arena_alloc_array(op->arena, op->nodes.n, sizeof *nodes);
+    for (size_t i = 0; i < op->nodes.n; i++)
         nodes[i] = (struct api_node){ .name = statuses[i].name,
                                       .address = statuses[i].address,
                                       .self = statuses[i].self,
@@ -254,7 +254,7 @@ static void get_nodes(struct alert_thread *thread, struct engine_time now, struc
                                       .clock_ms = statuses[i].clock_ms,
                                       .problem = statuses[i].problem,
                                       .phase = statuses[i].phase };
-    op->nodes = nodes;
+    op->nodes.v = nodes;
 }
 
 /* Fills in the next flush of an alert's group and, for each integration, whether the receiver has
@@ -316,12 +316,13 @@ static void get_deliveries(struct alert_thread *thread, void *arg)
     }
 
     const struct engine_time now = alert_thread_now(thread);
-    const size_t end = min_size(request->copied_count + SLICE_RECORDS, op->incident_alerts_count);
+    const size_t end =
+        min_size(request->copied_count + SLICE_RECORDS, op->deliveries.incident_alerts_count);
     for (size_t i = request->copied_count; i < end; i++)
-        op->incidents[i] =
-            dispatch_read_incident(dispatch, now.wall, op->incident_alerts[i], op->arena);
+        op->deliveries.incidents[i] = dispatch_read_incident(
+            dispatch, now.wall, op->deliveries.incident_alerts[i], op->arena);
     request->copied_count = end;
-    if (end < op->incident_alerts_count) {
+    if (end < op->deliveries.incident_alerts_count) {
         if (op->read_cancelled && op->read_cancelled(op))
             respond(op, err_set(&op->err, ERR_UNAVAILABLE, "the request was cancelled"));
         else if (!alert_thread_continue_read(thread, get_deliveries, request))
@@ -331,10 +332,11 @@ static void get_deliveries(struct alert_thread *thread, void *arg)
 
     /* The view is taken last, so that it has the records that were settled between two slices. */
     op->history = history_log_view(thread->history, wire_time_to_ms(now.wall));
-    for (size_t i = 0; i < op->alert_routes_count; i++)
-        fill_notification_state(thread, now, op->alert_routes[i], op->arena);
-    if (op->new_alert.n)
-        (void)dispatch_would_inhibit(dispatch, now.wall, op->new_alert, &op->inhibited_by);
+    for (size_t i = 0; i < op->deliveries.alert_routes_count; i++)
+        fill_notification_state(thread, now, op->deliveries.alert_routes[i], op->arena);
+    if (op->deliveries.new_alert.n)
+        (void)dispatch_would_inhibit(dispatch, now.wall, op->deliveries.new_alert,
+                                     &op->deliveries.inhibited_by);
     respond(op, /*ok=*/true);
 }
 
@@ -342,7 +344,8 @@ static void start_deliveries(struct alert_thread *thread, struct api_op *op)
 {
     struct deliveries_request *request = ARENA_NEW(op->arena, struct deliveries_request);
     request->op = op;
-    op->incidents = arena_alloc_array(op->arena, op->incident_alerts_count, sizeof *op->incidents);
+    op->deliveries.incidents = arena_alloc_array(op->arena, op->deliveries.incident_alerts_count,
+                                                 sizeof *op->deliveries.incidents);
     get_deliveries(thread, request);
 }
 
@@ -408,8 +411,8 @@ void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op)
         start_deliveries(thread, op);
         return;
     case API_HEARTBEATS:
-        op->heartbeats =
-            alert_engine_heartbeats(thread->engine, now, op->arena, &op->heartbeats_count);
+        op->heartbeats.v =
+            alert_engine_heartbeats(thread->engine, now, op->arena, &op->heartbeats.n);
         respond(op, /*ok=*/true);
         return;
     case API_COLLECT:

@@ -90,7 +90,7 @@ static void alerts_stored(void *arg)
 static void submit_publication(struct supervisor *supervisor, struct request *request,
                                size_t message_bytes)
 {
-    request->op.publication = &request->publication;
+    request->op.put_alerts.publication = &request->publication;
     request->bytes = sizeof *request + message_bytes;
     supervisor->relay.alert_bytes += request->bytes;
     if (relay_is_paused(supervisor))
@@ -130,8 +130,8 @@ void relay_alerts(struct supervisor *supervisor, struct str message)
         alert->group = request->publication.group;
     }
 
-    request->op.specs = decoded.alerts;
-    request->op.specs_count = decoded.alerts_count;
+    request->op.put_alerts.specs = decoded.alerts;
+    request->op.put_alerts.specs_count = decoded.alerts_count;
     submit_publication(supervisor, request, message.n);
 }
 
@@ -254,8 +254,8 @@ static void send_replicas(void *arg)
     struct request *request = arg;
     const uint64_t shard = (uint64_t)request->supervisor->options.process->options->cluster.shard;
     struct buf message = { 0 };
-    for (size_t i = 0; i < request->op.nodes_count; i++) {
-        const struct api_node *node = &request->op.nodes[i];
+    for (size_t i = 0; i < request->op.nodes.n; i++) {
+        const struct api_node *node = &request->op.nodes.v[i];
         if (!node->self && node->up && node->rules && node->shard == shard)
             pb_write_str(&message, REPLICAS_FIELD_HOST,
                          str_sub(node->address, 0, str_rfind_byte(node->address, ':')));

@@ -50,10 +50,10 @@ static void put_alert(const struct alert_spec *spec)
 
 static void put_alerts(const struct api_op *operation)
 {
-    for (size_t i = 0; i < operation->specs_count; i++) {
-        scenario_print("put %s until %llds", scenario_show(operation->specs[i].labels),
-                       (long long)(operation->specs[i].ends_at.s - ALERT_FIXTURE_EPOCH));
-        put_alert(&operation->specs[i]);
+    for (size_t i = 0; i < operation->put_alerts.specs_count; i++) {
+        scenario_print("put %s until %llds", scenario_show(operation->put_alerts.specs[i].labels),
+                       (long long)(operation->put_alerts.specs[i].ends_at.s - ALERT_FIXTURE_EPOCH));
+        put_alert(&operation->put_alerts.specs[i]);
     }
 }
 
@@ -130,20 +130,23 @@ static bool perform_operation(struct api_op *operation)
         operation->silences = silence_store_view(fixture.alerting.silences);
         break;
     case API_SILENCE_GET:
-        operation->silence = silence_store_get(fixture.alerting.silences, operation->id);
-        return operation->silence ? silence_retain(operation->silence) != NULL
-                                  : err_set(&operation->err, ERR_NOT_FOUND, "silence not found");
+        operation->silence.found =
+            silence_store_get(fixture.alerting.silences, operation->silence.id);
+        return operation->silence.found
+                   ? silence_retain(operation->silence.found) != NULL
+                   : err_set(&operation->err, ERR_NOT_FOUND, "silence not found");
     case API_SILENCE_SET:
-        return set_silence(&operation->silence_spec, operation->id_out, &operation->err);
+        return set_silence(&operation->silence.spec, operation->silence.stored_id, &operation->err);
     case API_SILENCE_EXPIRE:
         return apply_if_planned(silence_store_expire(fixture.alerting.silences, operation->now,
-                                                     operation->id, &changes, &operation->err),
+                                                     operation->silence.id, &changes,
+                                                     &operation->err),
                                 &changes);
     case API_NODES:
     case API_STATUS:
         operation->cluster = fixture.cluster;
-        operation->nodes = fixture.nodes;
-        operation->nodes_count = fixture.nodes_count;
+        operation->nodes.v = fixture.nodes;
+        operation->nodes.n = fixture.nodes_count;
         break;
     case API_HISTORY:
         operation->history = history_view(fixture.history);
@@ -153,18 +156,19 @@ static bool perform_operation(struct api_op *operation)
         break;
     case API_DELIVERIES:
         operation->history = history_view(fixture.history);
-        operation->incidents = arena_alloc_array(operation->arena, operation->incident_alerts_count,
-                                                 sizeof *operation->incidents);
-        for (size_t i = 0; i < operation->incident_alerts_count; i++)
-            operation->incidents[i] = dispatch_read_incident(
+        operation->deliveries.incidents =
+            arena_alloc_array(operation->arena, operation->deliveries.incident_alerts_count,
+                              sizeof *operation->deliveries.incidents);
+        for (size_t i = 0; i < operation->deliveries.incident_alerts_count; i++)
+            operation->deliveries.incidents[i] = dispatch_read_incident(
                 fixture.alerting.dispatcher, alert_fixture_at(&fixture.alerting, fixture.ahead_ms),
-                operation->incident_alerts[i], operation->arena);
-        for (size_t i = 0; i < operation->alert_routes_count; i++)
-            look_up_deliveries(operation->alert_routes[i]);
-        if (operation->new_alert.n)
-            (void)dispatch_would_inhibit(fixture.alerting.dispatcher,
-                                         alert_fixture_at(&fixture.alerting, fixture.ahead_ms),
-                                         operation->new_alert, &operation->inhibited_by);
+                operation->deliveries.incident_alerts[i], operation->arena);
+        for (size_t i = 0; i < operation->deliveries.alert_routes_count; i++)
+            look_up_deliveries(operation->deliveries.alert_routes[i]);
+        if (operation->deliveries.new_alert.n)
+            (void)dispatch_would_inhibit(
+                fixture.alerting.dispatcher, alert_fixture_at(&fixture.alerting, fixture.ahead_ms),
+                operation->deliveries.new_alert, &operation->deliveries.inhibited_by);
         break;
     case API_NFLOG:
     case API_ALERT_SNAPSHOT:
