@@ -2,9 +2,25 @@
 
 The absence of a repeat is checked through tocsin_notification_repeats_skipped_total, which grows at each flush that would have sent one."""
 
+import http.client
+import json
+import time
+
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster
+from harness import (
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    call,
+    get_json,
+    post_alerts,
+    run,
+    samples,
+    wait_for,
+)
 
 ACK_CONFIG = """
 global: {resolve_timeout: 1h}

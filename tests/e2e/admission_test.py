@@ -5,12 +5,19 @@ A costly request may be served or rejected. What counts is that an alert is stil
 """
 
 import contextlib
+import http.client
 import itertools
+import json
+import re
+import socket
 import ssl
 import struct
+import threading
 import urllib.parse
 
-from harness import *
+import pytest
+
+from harness import Sink, alert, call, free_port, scratch, silence, wait_for
 from local_servers import Authority
 from roles_test import ALL_ENDPOINTS, DEADLINE, METRICS, Service, bearer, routes, with_tokens
 

@@ -1,9 +1,25 @@
 """Tests with which peers a replica shares alerts, and how it reports misconfigured peers."""
 
+import shutil
+import time
+
 import pytest
 
 import tsdb_lib
-from cluster_lib import *
+from cluster_lib import CONFIG, Cluster, Node
+from harness import (
+    TOCSINCTL,
+    Server,
+    Sink,
+    call,
+    get_json,
+    post_silence,
+    run,
+    samples,
+    scratch,
+    silence,
+    wait_for,
+)
 
 pytestmark = pytest.mark.release
 

@@ -4,7 +4,16 @@ restarts. Only Alerta's own list is judged: every outage must open and close the
 `./dev test --long` unpacks Alerta and its database, PostgreSQL, into the build directory.
 """
 
-from cluster_lib import *
+import json
+import os
+import shutil
+import time
+
+import pytest
+
+from cluster_lib import CONFIG, Cluster
+from harness import ROOT, Process, free_port, get_json, run, scratch, skip_missing, wait_for
+from http_lib import HttpHandler, HttpServer
 from local_servers import write
 
 pytestmark = [pytest.mark.long, pytest.mark.release]

@@ -2,10 +2,30 @@
 running Alertmanager 0.35.0. With --alertmanager=PATH, the same tests also run against that program.
 """
 
+import json
+import os
 import ssl
+import time
 import urllib.parse
 
-from harness import *
+import pytest
+
+from harness import (
+    TOCSIN,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    post_silence,
+    samples,
+    scratch,
+    silence,
+    wait_for,
+)
+from http_lib import HttpHandler, HttpServer
 from local_servers import text_of, write
 from tls_lib import CA, Factory
 

@@ -9,9 +9,24 @@ In addition, tocsinctl, invoked as amtool, must reproduce a session that was rec
 import concurrent.futures
 import datetime
 import difflib
+import json
+import os
 import re
+import time
 
-from harness import *
+from harness import (
+    CASES,
+    TOCSINCTL,
+    Server,
+    free_port,
+    get_json,
+    post_alerts,
+    post_silence,
+    rfc3339,
+    run,
+    scratch,
+    wait_for,
+)
 
 CONFIG = """
 global: {resolve_timeout: 5m, slack_api_url: "http://127.0.0.1:1/secret"}

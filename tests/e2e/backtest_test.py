@@ -5,11 +5,15 @@ samples that were written into the past, and their expected values are calculate
 import collections
 import datetime
 import functools
+import json
+import os
 import re
+import signal
+import time
 import urllib.parse
 from pathlib import Path
 
-from harness import *
+from harness import TOCSINCTL, Process, Server, Sink, call, get_json, run, scratch, wait_for
 from tsdb_lib import write
 
 ROUTING = """

@@ -7,7 +7,7 @@ import os
 import resource
 import socket
 
-from harness import *
+from harness import TOCSIN, Server, Sink, alert, post_alerts, run, scratch, wait_for
 from local_servers import write
 from net_lib import Resolver, bind, need_own_mounts, own_mounts
 

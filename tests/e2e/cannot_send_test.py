@@ -2,7 +2,12 @@
 errors are not. The expected counts of failed notifications are those of Alertmanager.
 """
 
-from cluster_lib import *
+import time
+
+import pytest
+
+from cluster_lib import Cluster, Node
+from harness import TOCSINCTL, Sink, get_json, run, samples, wait_for
 
 FLUSH_TIMEOUT_S = 10
 PROBLEM = "cannot send notifications to 1 of its integrations"

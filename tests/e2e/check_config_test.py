@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster_lib import *
-from harness import ROOT
+from cluster_lib import AM, Cluster, Node
+from harness import ROOT, TOCSIN, TOCSINCTL, call, require_program, run, scratch, wait_for
 
 CONFIG = """\
 route: {receiver: pager}

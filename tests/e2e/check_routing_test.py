@@ -3,9 +3,21 @@ docs/guides/check-config.md, or come from a running Alertmanager."""
 
 import hashlib
 import itertools
+import json
+import re
 from pathlib import Path
 
-from harness import *
+from harness import (
+    TOCSINCTL,
+    Server,
+    alert,
+    get_json,
+    post_alerts,
+    require_program,
+    run,
+    scratch,
+    wait_for,
+)
 
 DB = "  - {matchers: [team=db], receiver: pager, escalation: [{after: 2h, receiver: mail}]}\n"
 WEB = "  - {matchers: [team=web], group_by: [], mute_time_intervals: [freeze]}\n"

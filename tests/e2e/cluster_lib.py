@@ -5,14 +5,25 @@ notifications that a receiver got.
 import base64
 import os
 import random
-import signal
 import socket
 import ssl
 import struct
 import subprocess
+import time
 from collections import Counter
 
-from harness import *
+from harness import (
+    ROOT,
+    TOCSIN,
+    Server,
+    Sink,
+    alert,
+    free_port,
+    get_json,
+    post_alerts,
+    scratch,
+    wait_for,
+)
 
 AM = "prometheus-alertmanager"
 CONFIG = """

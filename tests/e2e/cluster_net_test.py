@@ -3,9 +3,13 @@ namespaces and are subjected to partitions, one-way and random packet loss, and 
 Requires root, ip and nft.
 """
 
+import os
+import subprocess
+
 import pytest
 
-from net_cluster_lib import *
+from harness import scratch, wait_for
+from net_cluster_lib import NET, PORT, NetCluster, into
 from net_lib import Resolver
 
 pytestmark = [pytest.mark.release, pytest.mark.long]

@@ -2,9 +2,17 @@
 balancer, restarts, TLS, encryption, and a mixed cluster with Debian's Alertmanager.
 """
 
+import json
+import os
+import random
+import signal
+import threading
+import time
+
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster, Node, certificates, key_file, ssl_certificate
+from harness import Sink, call, get_json, post_silence, samples, scratch, silence, wait_for
 
 pytestmark = [pytest.mark.release, pytest.mark.slow]
 

@@ -2,11 +2,17 @@
 tests with the argument `program` also run against the Alertmanager of --alertmanager=PATH.
 """
 
+import json
+import os
+import shutil
 import ssl
+
+import pytest
 
 from alertmanager_parity_test import DEADLINE, pytest_generate_tests  # noqa: F401
 from global_view_test import role
-from harness import *
+from harness import TOCSIN, Server, Sink, alert, call, get_json, post_alerts, scratch, wait_for
+from http_lib import HttpHandler, HttpServer
 from local_servers import text_of, write
 from tls_lib import CA, NAMES, Factory
 

@@ -2,7 +2,9 @@
 for each request and are not cached.
 """
 
-from harness import *
+import time
+
+from harness import Server, alert, call, get_json, post_alerts, post_silence, silence
 
 CONFIG = """
 route: {receiver: none, group_wait: 1h, group_interval: 1h}

@@ -5,12 +5,15 @@ statefulset_test.
 """
 
 import contextlib
+import json
+import os
+import time
 
 import pytest
 import yaml
 
 from deploy_test import stage
-from harness import *
+from harness import ROOT, TOCSIN, TOCSINCTL, alert, call, run, skip_missing, wait_for
 from statefulset_test import Kube, Workload
 
 pytestmark = pytest.mark.release

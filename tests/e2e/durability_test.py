@@ -3,14 +3,31 @@ restart, and the server survives a full disk. The random kills are seeded; --lon
 them.
 """
 
+import http.client
 import json
 import random
 import re
 import threading
+import time
 
 import pytest
 
-from harness import *
+from harness import (
+    LONG_RUN,
+    Process,
+    Server,
+    Sink,
+    alert,
+    call,
+    get_json,
+    post_alerts,
+    post_silence,
+    run,
+    samples,
+    scratch,
+    silence,
+    wait_for,
+)
 from net_lib import Tmpfs
 
 pytestmark = pytest.mark.release

@@ -8,9 +8,25 @@ import email
 import email.policy
 import hashlib
 import hmac
+import json
+import os
 import re
+import shutil
+import socket
+import threading
+import time
 
-from harness import *
+from harness import (
+    PEERS,
+    Process,
+    Server,
+    alert,
+    free_port,
+    post_alerts,
+    scratch,
+    skip_missing,
+    wait_for,
+)
 from local_servers import Authority, server_tls, text_of, write
 from net_lib import bind, need_own_mounts, own_mounts
 

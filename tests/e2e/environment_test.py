@@ -3,11 +3,32 @@ with the argument `program` also run against the Alertmanager of --alertmanager=
 """
 
 import calendar
+import json
+import os
+import re
 import ssl
+import time
 import urllib.parse
 
+import pytest
+
 from alertmanager_parity_test import DEADLINE, ROUTE, config, pytest_generate_tests  # noqa: F401
-from harness import *
+from harness import (
+    NO_LEAK_CHECK,
+    TOCSIN,
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    call,
+    get_json,
+    post_alerts,
+    rfc3339,
+    run,
+    scratch,
+    wait_for,
+)
+from http_lib import HttpHandler, HttpServer
 from local_servers import text_of, write
 from tls_lib import CA, NAMES, Factory
 

@@ -1,9 +1,28 @@
 """Escalation, fallback and heartbeats in running servers. group_interval is an hour wherever a timer
 is tested, so a notification that arrives at all came from the feature's own timer."""
 
+import json
+import os
+import time
+
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster, key_file
+from harness import (
+    TOCSIN,
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    run,
+    samples,
+    scratch,
+    wait_for,
+)
 
 pytestmark = pytest.mark.release
 

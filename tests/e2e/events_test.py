@@ -3,6 +3,8 @@ standard output, and Kafka.
 """
 
 import ctypes
+import json
+import os
 import threading
 
 from google.protobuf import (
@@ -13,7 +15,22 @@ from google.protobuf import (
     message_factory,
     timestamp_pb2,
 )
-from harness import *
+
+from harness import (
+    ROOT,
+    Server,
+    Sink,
+    alert,
+    call,
+    post_alerts,
+    post_silence,
+    require_program,
+    run,
+    samples,
+    scratch,
+    silence,
+    wait_for,
+)
 
 CONFIG = """
 route: {receiver: pager, group_by: [job], group_wait: 0s, group_interval: 1s}

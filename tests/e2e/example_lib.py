@@ -1,6 +1,10 @@
 """Gives the tests tools/example_cluster.py under the name `example`, and a server with its alerts."""
 
-from harness import *
+import json
+import os
+import sys
+
+from harness import ROOT, Server, Sink, get_json, post_alerts
 
 sys.path.append(os.path.join(ROOT, "tools"))
 import example_cluster as example  # noqa: E402

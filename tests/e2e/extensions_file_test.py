@@ -1,11 +1,26 @@
 """--config.extensions-file in running servers and in tocsinctl. The expected results follow from
 docs/guides/extensions-file.md."""
 
+import json
 from pathlib import Path
 
 import pytest
 
-from cluster_lib import *
+from harness import (
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    require_program,
+    run,
+    samples,
+    scratch,
+    wait_for,
+)
 from http_lib import ScrapeTarget
 
 MAIN = """

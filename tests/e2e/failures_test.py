@@ -1,11 +1,30 @@
 """Tests the documented failure modes that no other test covers."""
 
 import datetime
+import os
 import shutil
+import subprocess
+import time
 
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Clock, Cluster
+from harness import (
+    TOCSIN,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    post_silence,
+    run,
+    samples,
+    scratch,
+    silence,
+    wait_for,
+)
 from net_lib import Tmpfs
 
 pytestmark = pytest.mark.release

@@ -5,12 +5,18 @@ The tests in which the forgery succeeds fail when the format changes. Without th
 also pass with records that no server understands.
 """
 
+import contextlib
+import json
+import re
+import socket
 import ssl
+import struct
+import time
 
 import pytest
 
 from cluster_lib import certificates
-from harness import *
+from harness import alert, scratch, silence, wait_for
 from protobuf_lib import field, varint
 from security_test import Member, key_file, msgpack_map, packet_payload, with_password
 

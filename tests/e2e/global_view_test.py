@@ -21,7 +21,6 @@ from compact_test import HOUR, START, make_bucket
 from harness import (
     TOCSIN,
     Process,
-    Server,
     Sink,
     call,
     free_port,

@@ -4,10 +4,16 @@ encryption and tocsin's own messages.
 """
 
 import base64
+import json
+import os
+import socket
 import subprocess
 import threading
+import time
 
-from harness import *
+import pytest
+
+from harness import BIN, Process, Server, call, free_port, get_json, rfc3339, run, scratch, wait_for
 from protobuf_lib import field, varint
 
 PEER = os.path.join(BIN, "e2e", "e2e_gossip_peer")

@@ -2,11 +2,32 @@
 response and leave the server's state unchanged. The random inputs are seeded.
 """
 
+import http.client
+import json
+import os
 import random
+import shutil
+import socket
 import struct
+import threading
+import time
 import urllib.parse
 
-from harness import *
+import pytest
+
+from harness import (
+    TOCSINCTL,
+    Server,
+    alert,
+    call,
+    get_json,
+    post_alerts,
+    post_silence,
+    run,
+    scratch,
+    silence,
+    wait_for,
+)
 
 QUIET = "route: {receiver: none, group_wait: 1h}\nreceivers: [{name: none}]\n"
 RICH = """

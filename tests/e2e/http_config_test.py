@@ -3,10 +3,12 @@ must succeed with its fields and fail without them.
 """
 
 import base64
+import json
+import os
 import ssl
 import urllib.parse
 
-from harness import *
+from harness import Server, alert, call, post_alerts, run, samples, scratch, wait_for
 from local_servers import Authority, Gate, Proxy, openssl, server_tls, text_of, write
 
 

@@ -6,9 +6,13 @@ status. Versions newer than Debian's are looked up in the directory $TOCSIN_PEER
 """
 
 import gzip
+import http.client
+import os
+import shutil
+import socket
 import urllib.parse
 
-from harness import *
+from harness import Process, Server, call, free_port, scratch, wait_for
 
 PREFIX = "/ops"
 FORM = {"query": "vector(1)", "start": "1", "end": "2", "step": "1", "match[]": "up"}

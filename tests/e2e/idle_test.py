@@ -1,8 +1,11 @@
 """Measures the resource usage of an idle node."""
 
+import os
+import time
+
 import pytest
 
-from harness import *
+from harness import Server
 
 pytestmark = pytest.mark.release
 

@@ -5,13 +5,17 @@ The layers are cached in build/systems.
 
 import contextlib
 import functools
+import json
+import os
 import ssl
+import subprocess
+import sys
 
 import pytest
 
 from deploy_test import IMAGE_BYTES_MAX
 from docs_test import blocks
-from harness import *
+from harness import ROOT, TOCSINCTL, Sink, require_program, run, scratch, wait_for
 from net_lib import Network, enter
 from systems_lib import APART, KEPT, System, fresh
 

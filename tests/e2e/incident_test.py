@@ -2,10 +2,21 @@
 the configuration and from what the receivers got."""
 
 import datetime
+import time
 import urllib.parse
 
 from cluster_lib import Cluster
-from harness import *
+from harness import (
+    Server,
+    Sink,
+    alert,
+    call,
+    get_json,
+    post_alerts,
+    post_silence,
+    silence,
+    wait_for,
+)
 
 ROUTES = """
 global: {resolve_timeout: 1h}

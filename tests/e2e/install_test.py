@@ -2,11 +2,15 @@
 --dist, the package comes from the given release directory.
 """
 
+import os
 import platform
+import shutil
+import subprocess
+import sys
 
 import pytest
 
-from harness import *
+from harness import ROOT, TOCSIN, Process, run, scratch, wait_for
 from net_lib import bind, need_own_mounts, own_mounts
 from release_test import package
 from systems_lib import SUITES, System, fresh

@@ -7,13 +7,32 @@ docs/developers/internals/isolation.md describes it.
 import contextlib
 import fcntl
 import gzip
+import json
+import os
 import re
+import signal
+import socket
+import time
 import urllib.parse
 from pathlib import Path
 
 import pytest
 
-from harness import *
+from harness import (
+    TOCSIN,
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    run,
+    samples,
+    scratch,
+    wait_for,
+)
 
 pytestmark = pytest.mark.slow
 

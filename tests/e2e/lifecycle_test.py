@@ -1,13 +1,40 @@
 """Tests the process lifecycle: startup, flags, listeners, signals, reload, shutdown and metrics."""
 
 import gzip
+import http.client
+import json
+import os
 import re
 import resource
+import shutil
+import signal
+import socket
 import struct
+import subprocess
+import sys
+import threading
+import time
 
 import pytest
 
-from harness import *
+from harness import (
+    TOCSIN,
+    Process,
+    Server,
+    Sink,
+    alert,
+    call,
+    child_processes,
+    free_port,
+    get_json,
+    post_alerts,
+    post_silence,
+    run,
+    samples,
+    scratch,
+    silence,
+    wait_for,
+)
 
 CONFIG = """
 route: {receiver: hook, group_by: [alertname], group_wait: 0s, group_interval: 10m, repeat_interval: 1h}

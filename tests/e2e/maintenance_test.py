@@ -1,9 +1,28 @@
 """Tests recurring silences, `silence sync` and the other additions to `tocsinctl silence`. The expected
 values come from docs/guides/silences.md."""
 
+import json
 import pathlib
+import time
 
-from cluster_lib import *
+from cluster_lib import AM, Cluster
+from harness import (
+    TOCSIN,
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    call,
+    get_json,
+    post_alerts,
+    post_silence,
+    require_program,
+    rfc3339,
+    run,
+    samples,
+    scratch,
+    wait_for,
+)
 
 YEAR = time.gmtime().tm_year
 FUTURE = f"{YEAR + 5}-01-01T00:00:00Z"

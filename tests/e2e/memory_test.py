@@ -6,12 +6,35 @@ import concurrent.futures
 import contextlib
 import gzip
 import itertools
+import json
+import os
 import re
 import resource
+import signal
 import socket
+import threading
+import time
 from pathlib import Path
 
-from harness import *
+import pytest
+
+from harness import (
+    TOCSIN,
+    Process,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    post_silence,
+    samples,
+    scratch,
+    silence,
+    skip_missing,
+    wait_for,
+)
 from http_lib import METRICS_TYPE, HttpHandler, HttpServer
 from tsdb_lib import write_request
 

@@ -4,11 +4,33 @@ documentation of each service. The last test publishes to the real ntfy.
 
 import email
 import email.policy
+import json
+import os
+import re
 from xml.etree import ElementTree
 
+import example_cluster as example
+import pytest
+
 from email_test import SmtpServer
-from example_lib import example, start_example
-from harness import *
+from example_lib import start_example
+from harness import (
+    ROOT,
+    TOCSIN,
+    TOCSINCTL,
+    Process,
+    Server,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    require_program,
+    run,
+    samples,
+    wait_for,
+)
+from http_lib import HttpHandler, HttpServer
 from shadow_test import report, start_member, start_shadow
 
 STYLE = "global: {message_style: actionable}\n"

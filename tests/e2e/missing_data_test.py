@@ -4,10 +4,14 @@ behaviour is that of docs/developers/internals/missing-data.md.
 
 import collections
 import contextlib
+import json
+import os
+import time
 
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster, Node
+from harness import Server, Sink, get_json, rfc3339, samples, scratch, wait_for
 from http_lib import METRICS_TYPE, HttpHandler, HttpServer
 
 pytestmark = [pytest.mark.slow]

@@ -1,9 +1,22 @@
 """`mute_action` in running servers. The expected notifications follow from
 docs/developers/internals/extensions.md."""
 
+import time
+
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster
+from harness import (
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    post_alerts,
+    post_silence,
+    run,
+    silence,
+    wait_for,
+)
 
 pytestmark = pytest.mark.release
 

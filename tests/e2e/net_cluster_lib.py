@@ -2,7 +2,12 @@
 partition it.
 """
 
-from cluster_lib import *
+import json
+import os
+import time
+
+from cluster_lib import Cluster, Node
+from harness import Server, Sink, alert, call, require_program, silence, wait_for
 from net_lib import Network, bind, enter, own_mounts
 
 # The subnet depends on the PID, so that concurrent tests do not collide.

@@ -5,13 +5,20 @@ The cases here need the real memory use of the optimized build, several replicas
 memory_test.py, blocking_test.py, durability_test.py and isolation_test.py have the other ones.
 """
 
+import contextlib
 import gzip
 import itertools
+import json
+import os
+import re
+import socket
+import threading
+import time
 from pathlib import Path
 
 import pytest
 
-from cluster_lib import *
+from harness import Server, Sink, alert, call, free_port, post_alerts, samples, scratch, wait_for
 from memory_test import EXPENSIVE, Targets
 from net_lib import Tmpfs, bind, need_own_mounts, own_mounts
 

@@ -2,9 +2,14 @@
 what the test posted and what its receiver got.
 """
 
+import json
+import time
+from collections import Counter
+
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster, Node
+from harness import TOCSINCTL, Server, Sink, alert, get_json, post_alerts, run, wait_for
 
 NOISE_CONFIG = """
 global: {resolve_timeout: 1h}

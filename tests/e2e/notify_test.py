@@ -2,11 +2,18 @@
 often, and what the metrics report.
 """
 
+import json
+import os
 import re
 import select
+import socket
 import struct
+import threading
+import time
 
-from harness import *
+import pytest
+
+from harness import Server, Sink, alert, call, post_alerts, rfc3339, samples, wait_for
 from http_lib import HttpHandler, HttpServer
 
 HEAD = """

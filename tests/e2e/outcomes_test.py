@@ -2,9 +2,25 @@
 
 import datetime
 import http.server
+import json
+import threading
+import time
+
+import pytest
 
 from cluster_lib import Cluster
-from harness import *
+from harness import (
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    call,
+    get_json,
+    post_alerts,
+    run,
+    samples,
+    wait_for,
+)
 
 CONFIG = """
 route:

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from harness import *
+from harness import Process, Server, Sink, free_port, scratch, wait_for
 from http_lib import ScrapeTarget
 
 pytestmark = pytest.mark.quick

@@ -2,13 +2,16 @@
 log and metadata.
 """
 
+import json
+import os
 import socket
 import threading
+import time
 import urllib.parse
 
 import pytest
 
-from harness import *
+from harness import LONG_RUN, TOCSIN, Process, call, free_port, run, samples, scratch, wait_for
 
 pytestmark = [pytest.mark.extended, pytest.mark.release, pytest.mark.busy]
 

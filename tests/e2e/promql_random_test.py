@@ -19,12 +19,28 @@ The generator avoids the documented differences between the two versions:
 TOCSIN_COUNT and TOCSIN_SEED select the queries. The long tier runs 100,000.
 """
 
+import http.client
+import json
 import math
+import os
 import random
 import re
+import shutil
 import urllib.parse
 
-from harness import *
+import pytest
+
+from harness import (
+    LONG_RUN,
+    TOCSIN,
+    Process,
+    call,
+    free_port,
+    integer_setting,
+    run,
+    scratch,
+    wait_for,
+)
 
 pytestmark = pytest.mark.extended
 

@@ -2,15 +2,33 @@
 dumps. It also tests which outgoing requests other parties can cause.
 """
 
+import ctypes
 import glob
+import json
+import os
 import platform
 import resource
+import shutil
+import signal
 import struct
+import tempfile
+import time
 from pathlib import Path
 
 import pytest
 
-from harness import *
+from harness import (
+    TOCSIN,
+    Process,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    scratch,
+    wait_for,
+)
 from http_lib import METRICS_TYPE, HttpHandler, HttpServer
 from tsdb_lib import write_request
 

@@ -5,11 +5,25 @@ if TSan detects a race.
 
 import concurrent.futures
 import itertools
+import json
+import threading
+import time
 import urllib.parse
 
 import pytest
 
-from harness import *
+from harness import (
+    Server,
+    alert,
+    call,
+    free_port,
+    post_alerts,
+    post_silence,
+    samples,
+    scratch,
+    silence,
+    wait_for,
+)
 from http_lib import HttpHandler, HttpServer
 
 pytestmark = pytest.mark.tsan

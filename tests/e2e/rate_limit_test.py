@@ -1,8 +1,12 @@
 """Tests notifications from a cluster to a receiver behind the rate limiter of Debian's nginx."""
 
+import os
+import time
+
 import pytest
 
-from cluster_lib import *
+from cluster_lib import CONFIG, Cluster
+from harness import PEERS, Process, Sink, free_port, scratch, skip_missing, wait_for
 from local_servers import text_of, write
 
 pytestmark = pytest.mark.release

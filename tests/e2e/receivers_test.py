@@ -6,11 +6,14 @@ method, path, query, headers and body, except for the changes documented for 0.3
 import email
 import email.policy
 import html
+import json
+import os
 import re
+import time
 import urllib.parse
 
 from email_test import SmtpServer
-from harness import *
+from harness import Server, alert, post_alerts, rfc3339, scratch, wait_for
 from local_servers import Authority, Gate, Proxy, server_tls
 
 PEER = "prometheus-alertmanager"

@@ -10,10 +10,14 @@ import errno
 import functools
 import glob
 import gzip
+import json
+import os
 import platform
 import re
+import shutil
 import socket
 import ssl
+import subprocess
 import tarfile
 from pathlib import Path
 
@@ -21,7 +25,21 @@ import pytest
 
 from deploy_test import sanitized, stage
 from events_test import Kafka
-from harness import *
+from harness import (
+    BIN,
+    ROOT,
+    TOCSIN,
+    Process,
+    Sink,
+    call,
+    free_port,
+    get_json,
+    require_program,
+    run,
+    scratch,
+    skip_missing,
+    wait_for,
+)
 from helm_test import run_helm
 from http_lib import HttpHandler, HttpServer
 from local_servers import Authority

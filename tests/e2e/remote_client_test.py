@@ -4,12 +4,18 @@ negotiation, metadata and remote read.
 
 import hashlib
 import hmac
+import json
 import queue
 import re
+import threading
+import time
+import urllib.parse
 
-from local_servers import Gate, write as write_file
+from harness import TOCSIN, call, get_json, run, scratch, wait_for
+from local_servers import Gate
+from local_servers import write as write_file
 from protobuf_lib import field, unsnappy
-from tsdb_lib import *
+from tsdb_lib import Store, metric, write, write_request
 
 NOW = int(time.time() * 1000)
 UUID = "00000000-0000-0000-0000-000000000000"

@@ -6,7 +6,8 @@ gaps and no duplicates.
 import signal
 import time
 
-from tsdb_lib import *
+from harness import TOCSIN, Process, free_port, scratch, wait_for
+from tsdb_lib import Store, metric
 
 INTERVAL = 0.5
 CONFIG = """

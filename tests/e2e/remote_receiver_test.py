@@ -2,9 +2,11 @@
 the loss of other senders' samples.
 """
 
+import json
 import time
 
-from tsdb_lib import *
+from harness import TOCSIN, Sink, call, scratch
+from tsdb_lib import Store, write, write_request
 
 NOW = int(time.time() * 1000)
 ONE = [(NOW, 1.0)]

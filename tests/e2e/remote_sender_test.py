@@ -2,12 +2,15 @@
 Every scraped sample must arrive exactly once.
 """
 
+import json
+import os
 import shutil
 import signal
 import time
 
+from harness import LONG_RUN, TOCSIN, Process, call, free_port, get_json, run, scratch, wait_for
 from http_lib import HttpHandler, HttpServer
-from tsdb_lib import *
+from tsdb_lib import Store, metric, write
 
 OUTAGE_SCRAPES = 1200 if LONG_RUN else 4  # five minutes, or a second
 CONFIG = """

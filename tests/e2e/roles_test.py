@@ -6,15 +6,40 @@ come from docs/reference/roles.md.
 
 import base64
 import collections
+import contextlib
 import functools
 import hashlib
+import http.client
+import json
+import os
 import pathlib
+import re
+import socket
 import ssl
+import subprocess
+import time
 import urllib.parse
 
 import pytest
 
-from harness import *
+from harness import (
+    BIN,
+    ROOT,
+    TOCSIN,
+    TOCSINCTL,
+    Process,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    rfc3339,
+    run,
+    scratch,
+    silence,
+    wait_for,
+)
 from local_servers import Authority
 from tsdb_lib import write_request
 

@@ -4,11 +4,14 @@ same data directories and under a steady stream of alerts. One silence comes fro
 alert.
 """
 
+import os
 import threading
+import time
 
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster
+from harness import get_json, post_silence, scratch, silence, wait_for
 from protobuf_lib import field, varint
 
 pytestmark = pytest.mark.release

@@ -2,12 +2,13 @@
 replica and survive a restart.
 """
 
+import json
 import os
 import threading
 
 import pytest
 
-from harness import *
+from harness import TOCSINCTL, Process, Server, call, free_port, get_json, scratch, wait_for
 
 pytestmark = pytest.mark.release
 

@@ -4,11 +4,15 @@ the resolution must each be notified once. Requires root, ip and nft.
 """
 
 import contextlib
+import os
+import signal
+import time
 
 import pytest
 
-from net_cluster_lib import *
+from harness import scratch, wait_for
 from http_lib import METRICS_TYPE, HttpHandler, HttpServer
+from net_cluster_lib import NET, NetCluster, NetNode
 
 pytestmark = [pytest.mark.extended, pytest.mark.release, pytest.mark.slow]
 

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import *
+from harness import TOCSIN, Server, Sink, call, free_port, get_json, run, scratch, wait_for
 from http_lib import ScrapeTarget
 
 pytestmark = pytest.mark.release

@@ -1,10 +1,12 @@
 """Tests roles that are scoped by labels. The expected values come from docs/reference/roles.md."""
 
+import json
 import pathlib
+import time
 
 import pytest
 
-from harness import *
+from harness import TOCSINCTL, Server, alert, call, run, scratch, silence
 from protobuf_lib import field, varint
 from roles_test import QUIET, SECRET, basic, bearer, token
 

@@ -14,7 +14,19 @@ import zlib
 
 import pytest
 
-from harness import *
+from harness import (
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    run,
+    samples,
+    scratch,
+    wait_for,
+)
 from local_servers import Authority, server_tls, text_of, write
 from net_lib import bind, need_own_mounts, own_mounts
 

@@ -7,16 +7,35 @@ With --review, it also saves each view at 390 and 1440 pixels, light and dark, i
 import email
 import email.policy
 import io
+import json
 import math
+import os
 import pathlib
 import random
+import sys
+import time
 import urllib.parse
+
+import example_cluster as example
+from PIL import Image
 
 from cluster_lib import Clock
 from email_test import SmtpServer
-from PIL import Image
+from harness import (
+    ROOT,
+    Server,
+    Sink,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    post_silence,
+    rfc3339,
+    scratch,
+    wait_for,
+)
 from tsdb_lib import write
-from ui_lib import *
+from ui_lib import SHOTS, Browser, webdriver
 
 IMAGES = pathlib.Path(ROOT, "docs", "images")
 PAST_HOURS = 24

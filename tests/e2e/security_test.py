@@ -5,16 +5,38 @@ test exists.
 
 import base64
 import glob
+import json
+import os
 import re
 import resource
 import select
+import socket
+import time
 import urllib.parse
 
 import pytest
 
 from cluster_lib import certificates
+from harness import (
+    ROOT,
+    TOCSIN,
+    TOCSINCTL,
+    Process,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    post_silence,
+    run,
+    samples,
+    scratch,
+    silence,
+    wait_for,
+)
 from http_lib import HttpHandler, HttpServer
-from harness import *
 from local_servers import Authority, text_of, write
 from protobuf_lib import field, varint
 from tsdb_lib import write_request

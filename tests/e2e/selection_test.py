@@ -4,9 +4,25 @@ tocsinctl says what each alert affects. Each proposal is judged by storing it.""
 import itertools
 import random
 
+import example_cluster as example
 import pytest
 
-from example_lib import *
+from example_lib import start_example
+from harness import (
+    TOCSIN,
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    call,
+    get_json,
+    post_alerts,
+    post_silence,
+    run,
+    run_on_terminal,
+    silence,
+    wait_for,
+)
 
 CONFIG = "route: {receiver: r, group_by: [team], group_wait: 1h}\nreceivers: [{name: r}]\n"
 

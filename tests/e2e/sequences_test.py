@@ -19,12 +19,17 @@ if tocsin never did what Alertmanager did. TOCSIN_SEQUENCES=paa,pab plays only t
 """
 
 import collections
+import contextlib
 import itertools
+import json
+import os
 import resource
+import time
 
 import pytest
 
-from cluster_lib import *
+from cluster_lib import AM, Cluster
+from harness import LONG_RUN, TOCSIN, Server, Sink, alert, call, post_alerts, post_silence, silence
 
 pytestmark = [pytest.mark.release, pytest.mark.slow]
 

@@ -8,14 +8,37 @@ The long test has these settings:
                     the same programs as the other tests.
 """
 
+import json
+import os
 import random
 import shlex
 import shutil
 import tarfile
+import time
 from pathlib import Path
 
+import pytest
+
 from cluster_lib import AM, certificates, key_file
-from harness import *
+from harness import (
+    TOCSIN,
+    TOCSINCTL,
+    Process,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    integer_setting,
+    post_alerts,
+    post_silence,
+    run,
+    samples,
+    scratch,
+    silence,
+    wait_for,
+)
 from http_lib import ScrapeTarget
 
 CONFIG = """

@@ -2,11 +2,15 @@
 their share of sockets.
 """
 
+import os
 import resource
+import socket
+import threading
+import time
 
 import pytest
 
-from harness import *
+from harness import Server, Sink, alert, post_alerts, samples, wait_for
 
 pytestmark = [pytest.mark.release, pytest.mark.timed]
 

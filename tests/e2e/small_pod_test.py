@@ -4,9 +4,28 @@ Work that fits must be accepted, and work that does not must be rejected before 
 """
 
 import contextlib
+import json
+import os
+import re
+import socket
+import threading
+import time
 from pathlib import Path
 
-from harness import *
+import pytest
+
+from harness import (
+    Server,
+    Sink,
+    alert,
+    call,
+    get_json,
+    post_alerts,
+    post_silence,
+    samples,
+    silence,
+    wait_for,
+)
 from never_worse_test import mounting
 
 # The sanitizer's memory would count against the limit.

@@ -2,11 +2,14 @@
 docs/guides/secure.md."""
 
 import base64
+import json
+import os
 import re
 import subprocess
+import time
 import urllib.parse
 
-from harness import *
+from harness import ROOT, Process, call, require_program, scratch, wait_for
 from http_lib import HttpHandler, HttpServer
 
 GROUPS = {"ann": ["staff", "sre"], "guest": ["staff"]}

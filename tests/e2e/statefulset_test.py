@@ -6,14 +6,18 @@ resolves the headless service as CoreDNS would. A restarted pod gets a new addre
 
 import base64
 import dataclasses
+import http.client
+import json
 import os
+import subprocess
 import threading
+import time
 from collections import Counter
 
 import pytest
 
 from deploy_test import container_of, image_tree, only, rendered, sanitized, stage
-from harness import *
+from harness import Process, Sink, alert, call, scratch, silence, wait_for
 from net_lib import Network, Resolver, bind, enter, need_own_mounts, own_mounts
 
 pytestmark = pytest.mark.release

@@ -4,12 +4,18 @@ release directory.
 """
 
 import contextlib
+import json
+import os
 import re
+import shutil
+import tempfile
+import time
 
 import pytest
 
+from crash_lib import find_crashes
 from docs_test import blocks, text_of
-from harness import *
+from harness import ROOT, Process, Sink, alert, call, require_program, run, silence, wait_for
 from net_lib import Network, enter
 from release_test import package
 from systems_lib import APART, CLEAN, System, each_system, fresh

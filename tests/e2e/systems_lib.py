@@ -5,11 +5,14 @@ gets a copy.
 
 import fcntl
 import glob
+import os
 import re
+import shutil
+import subprocess
 
 import pytest
 
-from harness import *
+from harness import ROOT, require_program, scratch
 from net_lib import bind, need_own_mounts, own_mounts
 
 SUITES = {

@@ -3,11 +3,26 @@ that. systemd_test does this on booted systems. Here, a fake `systemctl restart`
 unit, its drop-ins and its environment file. The test has a private /etc and /var/lib.
 """
 
+import json
+import os
 import shutil
+import signal
+import subprocess
 
 import pytest
 
-from harness import *
+from harness import (
+    PEERS,
+    ROOT,
+    TOCSIN,
+    call,
+    free_port,
+    get_json,
+    require_program,
+    scratch,
+    skip_missing,
+    wait_for,
+)
 from net_lib import bind, need_own_mounts, own_mounts
 
 pytestmark = pytest.mark.release

@@ -4,10 +4,13 @@ request in its response, so that a secret that is not redacted shows up in the r
 
 import base64
 import html
+import json
+import os
 import urllib.parse
 
 import pytest
-from harness import *
+
+from harness import TOCSINCTL, Server, call, get_json, run, samples, scratch
 from http_lib import HttpHandler, HttpServer
 
 PATH = "/api/v2/tocsin/receivers/test"

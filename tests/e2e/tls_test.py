@@ -6,14 +6,41 @@ against the installed Alertmanager and Prometheus.
 """
 
 import base64
+import json
+import os
 import re
+import socket
 import ssl
 
 import pytest
 
-from harness import *
-from local_servers import Gate, Proxy, server_tls, text_of, write
-from tls_lib import *
+from harness import (
+    LONG_RUN,
+    TOCSIN,
+    TOCSINCTL,
+    Process,
+    Server,
+    alert,
+    call,
+    free_port,
+    integer_setting,
+    post_alerts,
+    run,
+    scratch,
+    stop_processes,
+    wait_for,
+)
+from local_servers import Gate, Proxy, openssl, server_tls, text_of, write
+from tls_lib import (
+    CA,
+    NAMES,
+    Factory,
+    Hierarchy,
+    Probe,
+    context_for,
+    hierarchies,
+    random_hierarchies,
+)
 
 pytestmark = [pytest.mark.extended, pytest.mark.busy, pytest.mark.slow]
 

@@ -2,9 +2,15 @@
 print the same output.
 """
 
+import json
+import os
 import re
+import subprocess
 
-from tsdb_lib import *
+import pytest
+
+from harness import TOCSINCTL, run, scratch
+from tsdb_lib import dump, promtool
 
 pytestmark = pytest.mark.extended
 

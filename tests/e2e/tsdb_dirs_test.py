@@ -2,13 +2,17 @@
 that a full disk only increases memory usage.
 """
 
+import json
+import os
 import shutil
 import subprocess
 import time
+import urllib.parse
 
 import pytest
 
-from tsdb_lib import *
+from harness import TOCSIN, Process, call, scratch, wait_for
+from tsdb_lib import Store, dump, metric, promtool, write
 
 pytestmark = [pytest.mark.extended, pytest.mark.slow]
 

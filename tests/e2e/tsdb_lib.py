@@ -8,7 +8,7 @@ import struct
 import subprocess
 import urllib.parse
 
-from harness import *
+from harness import Process, call, free_port, get_json, scratch, wait_for
 
 FLAGS = [
     "--storage.tsdb.retention.time=100y",

@@ -4,7 +4,8 @@ and restarted. Both must end with the same samples.
 
 import time
 
-from tsdb_lib import *
+from harness import TOCSIN, Process, call, free_port, scratch, wait_for
+from tsdb_lib import Store, write
 
 CONFIG = """
 global: {scrape_interval: 500ms}

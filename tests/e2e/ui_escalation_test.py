@@ -1,7 +1,12 @@
 """Tests the acknowledgement link, the escalation state and the heartbeats in a real browser, at
 desktop and phone width."""
 
-from ui_lib import *
+import time
+
+import pytest
+
+from harness import Server, Sink, alert, call, post_alerts, samples, skip_missing, wait_for
+from ui_lib import HOSTILE, Browser
 
 pytestmark = pytest.mark.extended
 

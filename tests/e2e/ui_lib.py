@@ -5,13 +5,13 @@ own labels. Screenshots are saved in build/ui-shots for manual review.
 
 import atexit
 import http.client
+import json
 import os
 import re
 
 import pytest
 
-from example_lib import *
-from harness import *
+from harness import ROOT, Server, free_port, require_program, scratch, wait_for
 from http_lib import HttpHandler, HttpServer
 
 webdriver = pytest.importorskip(

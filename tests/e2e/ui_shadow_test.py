@@ -1,6 +1,19 @@
 """Tests the report page of a shadow in a real browser, at desktop and phone width."""
 
-from ui_lib import *
+import pytest
+
+from harness import (
+    TOCSINCTL,
+    Server,
+    alert,
+    call,
+    free_port,
+    post_alerts,
+    run,
+    skip_missing,
+    wait_for,
+)
+from ui_lib import HOSTILE, Browser
 
 pytestmark = pytest.mark.extended
 

@@ -1,12 +1,16 @@
 """Tests recurring silences and scoped roles in a real browser."""
 
+import json
 import pathlib
 
-from ui_lib import *
+import pytest
+from selenium.webdriver.support.select import Select
+
+from harness import Server, alert, call, post_silence, scratch, silence, skip_missing, wait_for
 from maintenance_test import INTERVALS
 from roles_test import bearer
 from scopes_test import ACCESS, client
-from selenium.webdriver.support.select import Select
+from ui_lib import Browser, LoginProxy
 
 pytestmark = pytest.mark.extended
 

@@ -1,9 +1,13 @@
 """Follows the links of notifications on a phone, logged out and behind the real oauth2-proxy."""
 
 import hashlib
+import json
 
+import pytest
+
+from harness import Server, Sink, alert, call, free_port, skip_missing, wait_for
 from sso_lib import Provider, guide_block, start_oauth2_proxy, write_file
-from ui_lib import *
+from ui_lib import Browser
 
 pytestmark = [pytest.mark.extended, pytest.mark.release]
 

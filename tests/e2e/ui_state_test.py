@@ -4,14 +4,34 @@ width, and checks its view with axe-core. The expected values follow from exampl
 configuration below.
 """
 
+import json
+import os
+import re
+import time
 import urllib.parse
 
-from http_lib import ScrapeTarget
-from tsdb_lib import write
+import example_cluster as example
 import pytest
-from ui_lib import *
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
+
+from harness import (
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    post_silence,
+    scratch,
+    silence,
+    skip_missing,
+    wait_for,
+)
+from http_lib import ScrapeTarget
+from tsdb_lib import write
+from ui_lib import Browser, webdriver
 
 pytestmark = [pytest.mark.extended, pytest.mark.busy, pytest.mark.slow]
 

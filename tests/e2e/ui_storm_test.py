@@ -1,7 +1,24 @@
 """Tests the alert list and its API with 20,000 alerts, and with groups that escalated or fell back.
 The expected values follow from the posted alerts and from the responses of the receivers."""
 
-from ui_lib import *
+import time
+
+import pytest
+
+from harness import (
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    post_silence,
+    silence,
+    skip_missing,
+    wait_for,
+)
+from ui_lib import Browser
 
 pytestmark = [pytest.mark.extended, pytest.mark.release, pytest.mark.busy]
 

@@ -5,13 +5,43 @@ accessibility and performance budgets.
 
 import fcntl
 import glob
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import time
 import urllib.parse
 
-from tsdb_lib import write
 import pytest
-from ui_lib import *
-from selenium.webdriver.common.keys import Keys
 from selenium import webdriver
+from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
+
+from example_lib import silenced_labels, start_example
+from harness import (
+    BIN,
+    ROOT,
+    TOCSIN,
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    post_silence,
+    require_program,
+    run,
+    scratch,
+    silence,
+    skip_missing,
+    wait_for,
+)
+from tsdb_lib import write
+from ui_lib import HOSTILE, Browser, LoginProxy, UiServer
 
 pytestmark = [pytest.mark.extended, pytest.mark.busy, pytest.mark.slow]
 

@@ -2,7 +2,10 @@
 
 import functools
 
-from ui_lib import *
+import pytest
+
+from harness import Server, Sink, call, get_json, skip_missing, wait_for
+from ui_lib import HOSTILE, Browser, UiServer
 
 pytestmark = pytest.mark.extended
 

@@ -7,7 +7,7 @@ import struct
 import time
 import urllib.parse
 
-from harness import *
+from harness import TOCSIN, Server, call, get_json, scratch, wait_for
 from http_lib import HttpHandler, HttpServer
 from protobuf_lib import field, varint
 

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from harness import *
+from harness import ROOT, TOCSIN, require_program, run
 from net_lib import need_own_mounts
 
 pytestmark = [pytest.mark.release, pytest.mark.long]

@@ -3,9 +3,13 @@ including changes while the server runs.
 """
 
 import base64
+import http.client
+import os
+import shutil
+import socket
 import ssl
 
-from harness import *
+from harness import Server, call, scratch, wait_for
 from local_servers import Authority
 
 QUIET = "route: {receiver: none}\nreceivers: [{name: none}]\n"

@@ -4,12 +4,32 @@ send. The file also tests the status that replicas report about each other.
 """
 
 import datetime
+import json
+import os
 import pathlib
 import re
+import signal
 import socket
+import time
+
+import pytest
 
 from cluster_lib import Cluster
-from harness import *
+from harness import (
+    TOCSINCTL,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    post_silence,
+    run,
+    scratch,
+    silence,
+    wait_for,
+)
 
 # An alert's name selects its outcome. Names without a route of their own go to the working pager.
 CONFIG = """
