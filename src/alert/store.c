@@ -492,6 +492,11 @@ bool alert_store_apply(struct alert_store *store, struct wire_time now, struct a
 
 /* ---- Copies ---- */
 
+wall_ms alert_store_started_at(const struct alert_store *store)
+{
+    return store->started_at;
+}
+
 bool alert_store_was_received(const struct alert_store *store, const struct alert_slot *slot)
 {
     return slot->reports->local.received_at != 0 &&
@@ -1077,8 +1082,15 @@ void alert_store_restored(struct alert_store *store, struct wire_time alive, str
 
         /* Rule 5. Most alerts are renewed in time, so the stale period is saved when it begins. */
         const wall_ms stale_from = max_i64(wire_time_to_ms(slot->ends_at), store->started_at);
-        const struct alert_event event = { .kind = ALERT_UNRENEWED,
-                                           .time = stale_from + alert_report_stale_ms(newest) };
+        struct alert_event event = { .kind = ALERT_UNRENEWED,
+                                     .time = stale_from + alert_report_stale_ms(newest) };
+
+        /* An alert that its rule has already dropped gets only the rest of its period. Frequent
+         * restarts would otherwise withhold its resolution for ever. */
+        const struct alert_local *local = &slot->reports->local;
+        const int64_t downtime_ms = store->started_at - wire_time_to_ms(alive);
+        if (local->withdrawn_at)
+            event.time = min_i64(event.time, local->stale_until + downtime_ms);
         (void)slot_apply(store, now, slot, &event);
         slot_derive(store, now, slot);
         save_by(store, slot, stale_from);

@@ -216,6 +216,9 @@ void alert_store_clock_set_back(struct alert_store *store, struct wire_time now)
  * is. It is unknown which of the two is wrong. This call takes constant time. */
 void alert_store_set_clock_lag(struct alert_store *store, int64_t lag_ms);
 
+/* Returns the time of alert_store_restored(), or 0 before that call. */
+wall_ms alert_store_started_at(const struct alert_store *store);
+
 /* Returns true if a sender has reported the current incident to this process. Alertmanager would
  * have the alert only in that case. */
 bool alert_store_was_received(const struct alert_store *store, const struct alert_slot *slot);

@@ -393,6 +393,17 @@ static struct event_group event_group_of(const struct group *group)
                                  .labels = group->identity->labels };
 }
 
+/* Counts group_wait from the start of a copy that is older than this process, as the peers do. */
+static void continue_group_wait(struct dispatch *dispatcher, struct group *group,
+                                const struct alert_slot *copy)
+{
+    const wall_ms starts_at = wire_time_to_ms(copy->value->starts_at);
+    const int64_t left_ms =
+        starts_at + group->route->group_wait_ms - wire_time_to_ms(dispatcher->wall);
+    if (starts_at < alert_store_started_at(dispatcher->alerts) && left_ms > 0)
+        dispatch_group_flush_by(dispatcher, group, mono_add(dispatcher->now, left_ms));
+}
+
 /* Postpones the flush of a group that a copy has created or rejoined. If this replica has missed
  * the start of that alert, it may also have missed its inhibitor (rule 8 of
  * internals/alert-status.md). */
@@ -432,8 +443,10 @@ static void flush_like_new_group(struct dispatch *dispatcher, struct group *grou
     group->presence = presence;
     if (origin != ALERT_FROM_DISK)
         dispatch_group_flush_by(dispatcher, group, first_tick(dispatcher, group->route, slot));
-    if (origin == ALERT_FROM_PEER)
+    if (origin == ALERT_FROM_PEER) {
+        continue_group_wait(dispatcher, group, slot);
         wait_for_exchange(dispatcher, group, slot);
+    }
 }
 
 void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,

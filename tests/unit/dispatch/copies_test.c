@@ -357,6 +357,18 @@ static void old_copy_waits_three_seconds_for_its_inhibitor(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "5s", .firing = "a" });
 }
 
+/* This replica starts with an empty disk, 20s into the group_wait of its peers. */
+static void empty_replica_continues_the_group_wait_of_its_peers(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_wait = "30s", .group_interval = "5m", .repeat_interval = "1h");
+    alert_store_restored(replica.alerts, wall_now(), wall_now());
+
+    FIRE("name=a", .from = SERVER_1, .via_peer = true, .starts_at = "-20s");
+    run_until("1m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "10s", .firing = "a" });
+}
+
 /* The group has only the expired alert a, so it is flushed like a new one. Alert b is older than
  * group_wait, but comes from a peer, so it waits 3s for inhibitors that may still be in transit. */
 static void old_copy_that_rejoins_a_group_waits_three_seconds(void **state)
@@ -804,6 +816,7 @@ int main(void)
         TEST(orphan_inhibits_only_the_alerts_that_fired_before),
         TEST(stale_orphan_inhibits_only_copies),
         TEST(old_copy_waits_three_seconds_for_its_inhibitor),
+        TEST(empty_replica_continues_the_group_wait_of_its_peers),
         TEST(old_copy_that_rejoins_a_group_waits_three_seconds),
         TEST(own_report_ends_the_wait_of_its_copy),
         TEST(old_resolution_is_sent_only_for_a_notified_alert),
