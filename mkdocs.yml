@@ -85,6 +85,7 @@ nav:
   - compatibility/protocols.md
 - For developers:
   - developers/README.md
+  - developers/results.md
   - Internals:
     - developers/internals/alert-status.md
     - developers/internals/missing-data.md

@@ -301,8 +301,8 @@ struct notify_flush;
 enum notify_progress {
     NOTIFY_PROGRESS_FILTERED, /* Muting has been applied, and some alerts remain. */
     NOTIFY_PROGRESS_NEEDED, /* A delivery has something to send. This may be reported repeatedly. */
-    NOTIFY_PROGRESS_TURN, /* It no longer waits for a peer to send that. This may be repeated too. */
-    NOTIFY_PROGRESS_FAILED,     /* An attempt has failed; see notify_flush_failure(). */
+    NOTIFY_PROGRESS_TURN,   /* It no longer waits for a peer. This may be repeated too. */
+    NOTIFY_PROGRESS_FAILED, /* An attempt has failed; see notify_flush_failure(). */
     NOTIFY_PROGRESS_REJECTED,   /* An attempt has failed with a permanent error. */
     NOTIFY_PROGRESS_SENT,       /* An attempt has succeeded. */
     NOTIFY_PROGRESS_ADDITIONAL, /* notify_flush_is_additional() has become true. */

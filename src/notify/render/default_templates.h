@@ -1,5 +1,5 @@
 /* The built-in notification templates, such as `slack.default.title`, that the default receiver
- * settings refer to. Their sources are in notify/render/templates/. Users and other programs depend on the
+ * settings refer to. Their sources are in templates/. Users and other programs depend on the
  * exact output, which matches that of Alertmanager's default templates. */
 #ifndef TOCSIN_NOTIFY_RENDER_DEFAULT_TEMPLATES_H
 #define TOCSIN_NOTIFY_RENDER_DEFAULT_TEMPLATES_H
