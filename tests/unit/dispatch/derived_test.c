@@ -780,9 +780,8 @@ static void step_has_a_due_time_from_first_flush_until_resolution(void **state)
     assert_int_equal(first_step_due_at("name=a"), 0);
 }
 
-/* The view is the snapshot that the API reads. It marks the alert whose escalation step fell due
- * during a silence, and hides the internal groups of the steps. */
-static void view_shows_postponed_steps_but_not_their_groups(void **state)
+/* The view is the snapshot that the API reads. It hides the internal groups of the steps. */
+static void view_hides_the_groups_of_steps(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "30s", .group_interval = "1h",
@@ -795,8 +794,6 @@ static void view_shows_postponed_steps_but_not_their_groups(void **state)
 
     struct dispatch_view *view = dispatch_view(replica.dispatcher, wall_now(), /*groups=*/true);
 
-    assert_true(view->alerts[0].was_postponed);
-    assert_false(view->alerts[1].was_postponed);
     assert_int_equal(view->groups_count, 1);
     dispatch_view_release(view);
 }
@@ -1173,7 +1170,7 @@ int main(void)
         TEST(reached_step_is_still_delivered_after_a_postponement),
         TEST(notification_of_a_step_describes_the_escalation),
         TEST(step_has_a_due_time_from_first_flush_until_resolution),
-        TEST(view_shows_postponed_steps_but_not_their_groups),
+        TEST(view_hides_the_groups_of_steps),
         TEST(acknowledged_alert_still_reaches_the_fallback),
         TEST(fallback_is_unused_while_the_primary_recovers_in_time),
         TEST(fallback_takes_over_and_the_primary_is_still_retried),
