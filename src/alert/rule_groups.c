@@ -103,20 +103,6 @@ static uint64_t find_local_group(const struct rule_groups *groups, const struct 
     return 0;
 }
 
-/* Returns true if another replica's rule saw a recovery just before this firing report. Replicas
- * scrape and evaluate at different times, so the report's own resolution was about to follow. */
-static bool has_peer_seen_recovery(const struct alert_reports *set,
-                                   const struct alert_report *firing)
-{
-    const wall_ms since = max_i64(firing->starts_at, wire_time_to_ms(firing->updated_at) -
-                                                         alert_report_wait_ms(firing->interval_ms));
-    for (const struct alert_report *report = set->v; report < set->v + set->n; report++)
-        if (report->resolved && report->group && !report->no_data &&
-            wire_time_to_ms(report->ends_at) > since)
-            return true;
-    return false;
-}
-
 void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
                         struct alert_slot *slot)
 {
@@ -147,9 +133,8 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
     /* After a restart, a rule may have too few samples, so it gets one alert lifetime to find the
      * alert again. If it has had the alert as pending in this run, it had enough. */
     const wall_ms pending_at = local->pending_until - alert_report_wait_ms(report->interval_ms);
-    const bool has_ended =
-        pending_at >= groups->run_started_at || has_peer_seen_recovery(slot->reports, report);
-    const int64_t stale_ms = has_ended ? 0 : alert_report_stale_ms(report);
+    const int64_t stale_ms =
+        pending_at >= groups->run_started_at ? 0 : alert_report_stale_ms(report);
     const struct alert_event event = {
         .kind = ALERT_WITHDRAWN,
         .time = min_i64(local->stale_until, groups->run_started_at + stale_ms),

@@ -2368,35 +2368,6 @@ static void second_restart_does_not_postpone_the_end_of_a_dropped_alert(void **s
     assert_int_equal(state_of(local, at_s(281)), ALERT_RESOLVED);
 }
 
-/* This replica stopped at 110 s, after its rule had last fired at 100 s. Only a peer's recent
- * recovery with data shows that the alert has really ended. */
-static void recovery_on_a_peer_ends_an_alert_that_the_restarted_rule_lacks(void **state)
-{
-    (void)state;
-    static const struct {
-        int64_t resolved_s;
-        bool no_data;
-        enum alert_state expected;
-    } cases[] = { { 95, false, ALERT_RESOLVED },
-                  { 95, true, ALERT_STALE },
-                  { 50, false, ALERT_STALE } };
-
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        const int64_t resolved_s = cases[i].resolved_s;
-        reset_stores();
-        merge_from_peer(local, at_s(resolved_s),
-                        RULE_RESOLUTION(.from = PEER_GROUP_SOURCE, .received_s = resolved_s,
-                                        .ends_s = resolved_s, .no_data = cases[i].no_data));
-        post(local, RULE_FIRING(.from = PROMETHEUS_A, .received_s = 100, .ends_s = 340));
-        restart(local, (struct gap){ .from_s = 110, .until_s = 120 });
-        start_rule_engine(RULE_GROUP, at_s(120));
-
-        evaluate_without_alert(RULE_GROUP, at_s(121));
-
-        assert_int_equal(state_of(local, at_s(121)), cases[i].expected);
-    }
-}
-
 /* The alert belongs to RULE_GROUP, which is no longer configured after the restart. Its rule may
  * have moved to another group, so the alert is stale (neither firing nor resolved) for its lifetime
  * of 240 s from the restart. */
@@ -3086,7 +3057,6 @@ int main(void)
         TEST(new_firing_does_not_take_the_start_of_an_ended_copy),
         TEST(restored_alert_of_a_pending_rule_fires_and_inhibits),
         TEST(second_restart_does_not_postpone_the_end_of_a_dropped_alert),
-        TEST(recovery_on_a_peer_ends_an_alert_that_the_restarted_rule_lacks),
         TEST(restored_alert_of_a_removed_group_is_stale_for_a_lifetime),
         TEST(copy_from_a_group_that_only_a_peer_has_keeps_firing),
         TEST(report_to_this_process_counts_until_it_expires),
