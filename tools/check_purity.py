@@ -13,7 +13,7 @@ import re
 import subprocess
 import sys
 
-IO_MODULES = re.compile(r"io_(?!http$|auth$|smtp$).*|api_web|server.*|thanos|cmd_.*|testlib")
+IO_MODULES = re.compile(r"io_(?!http$|auth$|smtp$).*|flags|api_web|server.*|thanos|cmd_.*|testlib")
 OUTSIDE = {
     "a clock": "clock_gettime gettimeofday time nanosleep usleep sleep localtime localtime_r",
     "a socket": "socket connect bind listen accept accept4 send sendto sendmsg recv recvfrom recvmsg poll epoll_wait getaddrinfo",

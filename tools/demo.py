@@ -34,7 +34,7 @@ import time
 import urllib.parse
 from pathlib import Path
 
-import example_cluster as example
+from example_lib import example
 
 ROOT = Path(__file__).resolve().parent.parent
 sys.path.append(str(ROOT / "tests" / "e2e"))

@@ -237,7 +237,10 @@ class Process:
             return f.read().decode("utf-8", "replace")
 
     def signal(self, number):
+        """After SIGSTOP, waits until all threads have stopped. They can respond until then."""
         self.p.send_signal(number)
+        if number == signal.SIGSTOP:
+            os.waitid(os.P_PID, self.p.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def kill(self):
         if self.alive():

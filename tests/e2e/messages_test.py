@@ -9,11 +9,10 @@ import os
 import re
 from xml.etree import ElementTree
 
-import example_cluster as example
 import pytest
 
 from email_test import SmtpServer
-from example_lib import start_example
+from example_lib import example, start_example
 from harness import (
     ROOT,
     TOCSIN,

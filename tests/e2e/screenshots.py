@@ -16,11 +16,11 @@ import sys
 import time
 import urllib.parse
 
-import example_cluster as example
 from PIL import Image
 
 from cluster_lib import Clock
 from email_test import SmtpServer
+from example_lib import example
 from harness import (
     ROOT,
     Server,

@@ -4,10 +4,9 @@ tocsinctl says what each alert affects. Each proposal is judged by storing it.""
 import itertools
 import random
 
-import example_cluster as example
 import pytest
 
-from example_lib import start_example
+from example_lib import example, start_example
 from harness import (
     TOCSIN,
     TOCSINCTL,

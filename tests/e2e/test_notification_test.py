@@ -212,7 +212,7 @@ receivers:
     [request] = sent["requests"]
     text = " ".join(json.dumps(sent).split())
     assert "QQ" not in text and base64.b64encode(b"user:QQproxy").decode()[:8] not in text, text
-    assert request["response"].startswith("rejected by xxxxx.example.org and <secret> and ")
+    assert request["response"].startswith("rejected by hooks.example.org and <secret> and ")
     assert json.loads(request["body"])["commonLabels"]["alertname"] == "TestNotification"
 
 

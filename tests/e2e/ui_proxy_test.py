@@ -3,9 +3,9 @@ because browsers treat that as secure and send it headers that a plain HTTP site
 
 from pathlib import Path
 
-import example_cluster as example
 import pytest
 
+from example_lib import example
 from harness import (
     Process,
     Server,

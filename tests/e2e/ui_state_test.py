@@ -10,11 +10,11 @@ import re
 import time
 import urllib.parse
 
-import example_cluster as example
 import pytest
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
 
+from example_lib import example
 from harness import (
     Server,
     Sink,

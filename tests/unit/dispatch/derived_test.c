@@ -1002,15 +1002,15 @@ static void recovery_of_the_primary_survives_a_restart(void **state)
     assert_int_equal(attempts_to("secondary"), 0);
 }
 
-/* Each flush waits 30s for two peers, and each reload starts that wait again. */
+/* Each flush waits 15s for a peer, and each reload starts that wait again. */
 static void interrupted_waits_for_peers_do_not_start_the_fallback(void **state)
 {
     (void)state;
-    SET_CLUSTER(.peers = 2, .position = 2, .settled = true);
+    SET_CLUSTER(.peers = 1, .position = 1, .settled = true);
     CONFIGURE(.group_wait = "30s", .group_interval = "1h",
               .primary.fallback = "{receiver: secondary, after: 1m}");
     FIRE("name=a");
-    static const char *const reloads[] = { "55s", "1m20s", "1m45s" };
+    static const char *const reloads[] = { "43s", "56s", "1m9s", "1m22s", "1m35s", "1m48s" };
     for (size_t i = 0; i < ARRAY_LEN(reloads); i++) {
         run_until(reloads[i]);
         reload_same_config();
