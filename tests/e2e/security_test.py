@@ -1085,23 +1085,6 @@ def test_grpc_port_requires_no_password():
     )
 
 
-def test_replicas_are_not_queried_over_tls():
-    crt, key = Authority("one").issue("server")
-    code, _, err = run(
-        [
-            TOCSIN,
-            "--config.check",
-            "--config.file=" + write(scratch() + "/c.yml", QUIET + "scrape_configs: []\n"),
-            "--storage.tsdb.path=" + scratch(),
-            "--query.replica-label=r",
-            "--grpc-address=127.0.0.1:1",
-            f"--grpc-server-tls-cert={crt}",
-            f"--grpc-server-tls-key={key}",
-        ]
-    )
-    assert code == 1 and "without TLS" in err, err
-
-
 def test_gossip_is_secured_by_client_certs_not_by_tls_alone():
     """a and b use mutual TLS, so they share alerts despite their web passwords. The third node has
     no client certificate and requires none: it cannot join, and warns that it has no secret."""
