@@ -34,6 +34,8 @@ def find_crashes(output, returncode=None):
         output[match.start() : match.start() + REPORT_CHARS_MAX]
         for match in CRASH_LINE.finditer(output)
     ]
+    if returncode is not None and returncode - 128 in CRASH_SIGNALS:
+        returncode = 128 - returncode  # A shell and process 1 report a signal in this way.
     if returncode is not None and -returncode in CRASH_SIGNALS:
         name = signal.Signals(-returncode).name
         reports.append(f"The main process was killed by {name}\n{output[-REPORT_CHARS_MAX:]}")

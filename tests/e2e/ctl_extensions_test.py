@@ -6,6 +6,7 @@ import json
 import re
 import subprocess
 
+from crash_lib import find_crashes
 from harness import (
     TOCSINCTL,
     Process,
@@ -388,6 +389,7 @@ def test_tocsinctl_output_to_full_disk_fails():
             timeout=60,
         )
     assert done.returncode == 1 and b"no space left" in done.stderr, done.stderr
+    assert not find_crashes(done.stderr.decode())
 
 
 def test_tocsinctl_long_operation_shows_progress():

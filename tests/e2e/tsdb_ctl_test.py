@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 
+from crash_lib import find_crashes
 from harness import TOCSINCTL, run, scratch
 from tsdb_lib import dump, promtool
 
@@ -188,6 +189,7 @@ def test_openmetrics_import_has_no_size_limit():
         text=True,
     )
     assert "expected timestamp" in done.stderr, done.stderr
+    assert not find_crashes(done.stderr, done.returncode)
 
 
 def test_tsdb_bench_write_reports_throughput():

@@ -114,8 +114,9 @@ class Release:
         for pod in self.get("pods")["items"]:
             name = pod["metadata"]["name"]
             for container in pod["status"].get("containerStatuses", []):
-                code = container["lastState"].get("terminated", {}).get("exitCode", 0)
-                assert code - 128 not in CRASH_SIGNALS, f"{name} exited with code {code}"
+                for state in container["lastState"], container["state"]:
+                    code = state.get("terminated", {}).get("exitCode", 0)
+                    assert code - 128 not in CRASH_SIGNALS, f"{name} exited with code {code}"
                 for run in [[], ["--previous"]] if container["restartCount"] else [[]]:
                     with contextlib.suppress(CommandError):  # It may be starting or gone.
                         log = self.kubectl("logs", name, "--container", container["name"], *run)
