@@ -202,7 +202,7 @@ def test_reload_applies_a_changed_container_limit(tmp_path):
         extra=["--web.enable-lifecycle"],
         preexec=mounting(tmp_path, "/sys/fs/cgroup"),
     )
-    query = "/api/v1/query?query=up{a=~'(?i)" + "k" * 100_000 + "'}"
+    query = "/api/v1/query?query=up{a=~'(?i)" + "b" * 100_000 + "'}"
 
     for mib, fits in (64, False), (1024, True), (64, False):
         limit.write_text(str(mib << 20))
