@@ -106,6 +106,7 @@ def test_crash_loop_is_detected_on_a_full_disk_in_the_sandbox():
         server.kill()
 
 
+@pytest.mark.crashes("main process was killed by SIGABRT")
 def test_crash_loop_is_detected_in_process_1():
     """The server runs as PID 1, as in a container. Three crashes must start safe mode."""
     server = Server(quiet_config())
