@@ -34,7 +34,7 @@ import time
 import urllib.parse
 from pathlib import Path
 
-from example_lib import example
+import example_cluster as example
 
 ROOT = Path(__file__).resolve().parent.parent
 sys.path.append(str(ROOT / "tests" / "e2e"))
