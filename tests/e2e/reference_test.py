@@ -67,6 +67,7 @@ def start_cluster():
             port=port,
             cluster=address,
             extra=[
+                f"--storage.tsdb.path={scratch()}",
                 f"--cluster.peer={gossip[0]}",
                 "--cluster.settle-timeout=0s",
                 "--memory.limit=8GB",

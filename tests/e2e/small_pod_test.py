@@ -199,7 +199,7 @@ def test_reload_applies_a_changed_container_limit(tmp_path):
     limit.write_text(str(64 << 20))
     server = Server(
         "{route: {receiver: a}, receivers: [{name: a}], scrape_configs: [{job_name: j}]}",
-        extra=["--web.enable-lifecycle"],
+        extra=["--web.enable-lifecycle", f"--storage.tsdb.path={tmp_path}/samples"],
         preexec=mounting(tmp_path, "/sys/fs/cgroup"),
     )
     query = "/api/v1/query?query=up{a=~'(?i)" + "b" * 100_000 + "'}"
