@@ -160,7 +160,7 @@ void alert_record_write(struct buf *out, fingerprint fp, const struct alert_repo
     const wall_ms local[] = { set->local.received_at, set->local.withdrawn_at,
                               set->local.is_orphan };
     write_varints(out, FIELD_SHARED_TIMES, shared, ARRAY_LEN(shared));
-    if (to == ALERT_TO_DISK)
+    if (to == ALERT_TO_DISK || set->local.withdrawn_at)
         write_varints(out, FIELD_LOCAL_TIMES, local, ARRAY_LEN(local));
     for (size_t i = 0; i < incident->routes_count && i < ALERT_ROUTES_MAX; i++)
         write_route(out, &incident->routes[i]);

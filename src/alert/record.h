@@ -58,8 +58,8 @@ struct alert_record {
 };
 
 /* Appends the reports of an alert or a tombstone as a length-prefixed ALERT_RECORD_REPORTS. content
- * may be NULL. Of the local state, peers get only stale_until. Must be called on the thread that
- * owns the set. */
+ * may be NULL. Of the local state, peers get only stale_until unless the reports are withdrawn.
+ * Must be called on the thread that owns the set. */
 enum alert_destination { ALERT_TO_DISK, ALERT_TO_PEERS };
 void alert_record_write(struct buf *out, fingerprint fp, const struct alert_reports *set,
                         const struct alert *content, enum alert_destination to);

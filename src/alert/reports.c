@@ -477,9 +477,11 @@ static bool on_shared(struct alert_reports **address, struct wire_time now, wall
 
     /* A replica that did not know the alert has no observations of its own to go by. */
     struct alert_reports *set = *address;
-    if (is_new && !peer_fires)
+    if (is_new && !peer_fires) {
+        set->local.withdrawn_at = peer->local.withdrawn_at;
         set->local.stale_until =
             min_i64(peer->local.stale_until, wire_time_to_ms(now) + ALERT_STALE_MS_MAX);
+    }
 
     /* Rule 6: a client may never repeat a report that was withdrawn. */
     if (peer_fires && was_stale && set->local.withdrawn_at && !alert_reports_newest(set)->group) {

@@ -452,7 +452,10 @@ static void save_later(struct alert_store *store, struct wire_time now, struct a
 
 bool alert_reports_are_shared(const struct alert_reports *set)
 {
-    return !set->local.withdrawn_at;
+    /* An alert that its rule has dropped is resolved after its stale period (rule 5). By then, all
+     * replicas that have it may have been replaced. */
+    const bool needs_resolution = set->local.stale_until && !set->local.is_orphan;
+    return !set->local.withdrawn_at || needs_resolution;
 }
 
 struct alert_save alert_slot_begin_save(struct alert_slot *slot, struct wire_time now)
@@ -462,7 +465,7 @@ struct alert_save alert_slot_begin_save(struct alert_slot *slot, struct wire_tim
     const bool has_change = unsaved->unshared == ALERT_UNSHARED_CHANGE;
     const struct alert_save save = {
         .with_content = unsaved->content_due && unsaved->content_due <= now_ms,
-        .broadcast = has_change && alert_reports_are_shared(slot->reports),
+        .broadcast = has_change && !slot->reports->local.withdrawn_at,
     };
 
     unsaved->saved_end = wire_time_to_ms(slot->ends_at);
@@ -792,7 +795,12 @@ enum alert_change alert_store_merge(struct alert_store *store, struct wire_time 
     if (origin == ALERT_FROM_PEER && alert_reports_are_from_future(update->reports, now))
         return ALERT_IGNORED;
 
+    /* Reports that a peer no longer counts are only for a replica that knows nothing else. */
     struct alert_slot *slot = alert_store_get(store, update->fp);
+    if (origin == ALERT_FROM_PEER && update->reports->local.withdrawn_at &&
+        (slot || alert_store_tombstone(store, update->fp)))
+        return ALERT_IGNORED;
+
     struct update_outcome outcome = { .before = ALERT_RESOLVED, .is_new = !slot };
     if (!outcome.is_new) {
         outcome.before = alert_slot_state(slot, now);

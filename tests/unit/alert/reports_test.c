@@ -2368,6 +2368,51 @@ static void second_restart_does_not_postpone_the_end_of_a_dropped_alert(void **s
     assert_int_equal(state_of(local, at_s(281)), ALERT_RESOLVED);
 }
 
+/* Leaves the local replica with an alert that its rule has dropped, and that is stale until 270
+ * s. */
+static void drop_restored_alert_at_40s(void)
+{
+    load_from_disk(local, at_s(30), RULE_FIRING(.received_s = 2, .ends_s = 242));
+    restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
+    start_rule_engine(RULE_GROUP, at_s(30));
+    evaluate_without_alert(RULE_GROUP, at_s(40));
+}
+
+/* The local replica may be replaced next, and the receiver still needs the resolution. */
+static void empty_replica_takes_over_a_dropped_alert_without_firing(void **state)
+{
+    (void)state;
+    drop_restored_alert_at_40s();
+    restart(peer, (struct gap){ .from_s = 50, .until_s = 60 });
+
+    assert_true(alert_reports_are_shared(alert_in(local)->reports));
+    share_with(peer, at_s(61));
+
+    assert_int_equal(state_of(peer, at_s(61)), ALERT_STALE);
+    assert_int_equal(state_of(peer, at_s(269)), ALERT_STALE);
+    assert_int_equal(state_of(peer, at_s(271)), ALERT_RESOLVED);
+
+    post(peer, RULE_FIRING(.received_s = 90, .ends_s = 330));
+    assert_int_equal(state_of(peer, at_s(90)), ALERT_FIRING);
+}
+
+static void dropped_alert_does_not_change_what_a_peer_knows(void **state)
+{
+    (void)state;
+    const struct alert_spec known[] = { RULE_FIRING(.received_s = 1, .ends_s = 241),
+                                        RULE_RESOLUTION(.received_s = 1, .ends_s = 1) };
+    for (size_t i = 0; i < ARRAY_LEN(known); i++) {
+        reset_stores();
+        drop_restored_alert_at_40s();
+        post(peer, known[i]);
+        const enum alert_state before = state_of(peer, at_s(50));
+
+        share_with(peer, at_s(50));
+
+        assert_int_equal(state_of(peer, at_s(50)), before);
+    }
+}
+
 /* The alert belongs to RULE_GROUP, which is no longer configured after the restart. Its rule may
  * have moved to another group, so the alert is stale (neither firing nor resolved) for its lifetime
  * of 240 s from the restart. */
@@ -3057,6 +3102,8 @@ int main(void)
         TEST(new_firing_does_not_take_the_start_of_an_ended_copy),
         TEST(restored_alert_of_a_pending_rule_fires_and_inhibits),
         TEST(second_restart_does_not_postpone_the_end_of_a_dropped_alert),
+        TEST(empty_replica_takes_over_a_dropped_alert_without_firing),
+        TEST(dropped_alert_does_not_change_what_a_peer_knows),
         TEST(restored_alert_of_a_removed_group_is_stale_for_a_lifetime),
         TEST(copy_from_a_group_that_only_a_peer_has_keeps_firing),
         TEST(report_to_this_process_counts_until_it_expires),
