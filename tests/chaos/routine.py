@@ -100,6 +100,10 @@ class RoutineCase(Case):
         sources = {a.source for a in self.schedule.alerts if a.labels.get("link") == link}
         is_posted = sources != {"rule"} or self.schedule.layout == "split"
         noticed_by = min(self.start + self.subject.wait + self.subject.slack, moment)
+
+        # The alert begins again if one server of a pair renews it after the other has resolved it.
+        if self.subject.source in ("rule", "pair") and 0 <= moment - self.end <= self.subject.slack:
+            noticed_by = moment
         restarts = [op.start for op in self.schedule.operations if "reload" not in op.kind]
         return is_posted and any(since < restart < noticed_by for restart in restarts)
 
