@@ -174,10 +174,11 @@ def test_silence_is_rejected_before_it_takes_the_memory():
         "v1/series?match[]=up{pod=~'PATTERN'}",
     ],
 )
-def test_pattern_is_rejected_before_it_takes_the_memory(path):
+def test_pattern_is_rejected_before_it_takes_the_memory(path, tmp_path):
     """Under a 100 MiB limit, a 100 kB regex is rejected, but a list of 2,000 prefixes works."""
     metrics = "scrape_configs: [{job_name: j}]"
-    pod = Pod() if path.startswith("v2") else Server(metrics, extra=["--memory.limit=100MiB"])
+    flags = ["--memory.limit=100MiB", f"--storage.tsdb.path={tmp_path}"]
+    pod = Pod() if path.startswith("v2") else Server(metrics, extra=flags)
     prefixes = "|".join(f"web-{i}-.*" for i in range(2000))
     for pattern, status in ("aa." * 34_000, 503), (prefixes, 200):
         assert call(pod.port, "GET", "/api/" + path.replace("PATTERN", pattern)).status == status
