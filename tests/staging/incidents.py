@@ -26,8 +26,9 @@ class Incident:
     paged_after_s: float | None = None
     fired_after_s: dict = dataclasses.field(default_factory=dict)  # By the name of the server.
     escalated: bool = False
-    resolved: bool = False  # A webhook got a resolution.
-    escalated_unresolved: bool = False  # It escalated before that.
+    acknowledged: bool = False
+    flapped: bool = False  # Its receiver got a resolution, or a page after the acknowledgement.
+    escalated_without_flap: bool = False  # It escalated before that.
     held: bool = False
 
     def age_s(self):
@@ -65,12 +66,12 @@ class Incidents:
         return [incident for incident in self.snapshot() if incident.name in names]
 
     def record_page(self, request):
-        """Notes the first page and any resolution of each open incident that a request names."""
+        """Notes the first page and any flap of each open incident that a request names."""
         for incident in self.mentioned_in(request):
             if incident.paged_after_s is None:
                 incident.paged_after_s = incident.age_s()
                 self.deployment.audit.record_first_page(incident.name)
-            incident.resolved |= b'"status":"resolved"' in request.body
+            incident.flapped |= incident.acknowledged or b'"status":"resolved"' in request.body
 
     def advance(self):
         """Ends the incidents that were paged or missed, and posts those of the source `client`."""

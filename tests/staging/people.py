@@ -73,8 +73,8 @@ def acknowledge_before_missed_scrapes(deployment, rng):
     """Checks escalation while one server of the Prometheus pair misses scrapes and so resolves its
     alerts. Three incidents go to `oncall`, which escalates after MANAGER_AFTER_S. `steady` comes
     from an API client and is acknowledged, so it must not escalate. `flapping` comes from the pair
-    and is acknowledged, so it may escalate only after a resolved notification. `ignored` comes from
-    the pair and is not acknowledged, so it must escalate.
+    and is acknowledged, so it may escalate only after `oncall` was told of its end or of a new
+    incident. `ignored` comes from the pair and is not acknowledged, so it must escalate.
     """
     replica = deployment.replicas[0]
     judge = deployment.judge
@@ -96,6 +96,7 @@ def acknowledge_before_missed_scrapes(deployment, rng):
         confirmed = replica.call("admin", "POST", "/api/v2/tocsin/acks", body)
         if not confirmed or flapping.age_s() > MANAGER_AFTER_S - 5:
             return
+        flapping.acknowledged = True
 
         # Fail the scrapes, and then allow time to escalate. wait() is true if the run is ending.
         deployment.targets.failing_scrapers.add(server)
@@ -107,8 +108,8 @@ def acknowledge_before_missed_scrapes(deployment, rng):
     judge.count("checks", "acknowledgement")
     if steady.escalated:
         judge.fail("false escalation", "the alert was acknowledged", steady)
-    if flapping.escalated_unresolved:
-        judge.fail("false escalation", "the alert was acknowledged and not resolved", flapping)
+    if flapping.escalated_without_flap:
+        judge.fail("false escalation", "the alert was acknowledged and did not flap", flapping)
     if not ignored.escalated:
         judge.fail("missed escalation", "the alert was not acknowledged", ignored)
 
