@@ -86,10 +86,18 @@ static void add_evidence(struct dispatch *dispatcher, struct incident_record *re
                             &part);
 }
 
+/* Returns true if reports date the incident back to before a notification that its record has not
+ * seen. That may have had the alert, and counted for the previous incident. */
+static bool spans_unseen_notification(const struct incident_record *record)
+{
+    const struct incident_delivery *deciding = incident_deciding(record, /*receiver=*/STR_EMPTY);
+    return deciding && incident_shown_start(record, deciding) < record->unseen_until;
+}
+
 static enum outcome_gap gap_of(const struct outcomes *outcomes,
                                const struct incident_record *record)
 {
-    if (record->began_at < outcomes->records_since)
+    if (record->began_at < outcomes->records_since || spans_unseen_notification(record))
         return GAP_BEFORE_RECORDS;
     if (record->began_at < outcomes->started_at || record->began_at <= outcomes->interrupted_until)
         return GAP_INTERRUPTED;
@@ -284,6 +292,23 @@ static void add_destinations(struct dispatch *dispatcher, struct incident_record
     }
 }
 
+/* Returns the time of the last notification that may have had an alert, or 0. A group that has not
+ * sent any may be the successor of one that has, so its destination's time counts. */
+static wall_ms last_notification_at(const struct dispatch *dispatcher,
+                                    struct route_cache_entry *cached)
+{
+    wall_ms latest = 0;
+    for (size_t i = 0; i < cached->set->n_all; i++) {
+        const struct group *group = dispatch_route_cache_groups(cached)[i];
+        for (size_t k = 0; group && k < group->attempts_count; k++) {
+            struct destination *to = dispatcher->destinations.by_route[group->route->index].v[k];
+            const wall_ms sent_at = group->attempts[k].sent_at;
+            latest = max_i64(latest, sent_at ? sent_at : to->last.sent_at);
+        }
+    }
+    return latest;
+}
+
 static struct incident_record *open_record_of(const struct dispatch *dispatcher,
                                               const struct alert_slot *slot)
 {
@@ -322,6 +347,7 @@ void dispatch_outcomes_follow(struct dispatch *dispatcher, const struct alert_sl
         record->fp = slot->fp;
         record->began_at = period.began_at;
         record->reported_at = fired_at > period.closed_at ? fired_at : 0;
+        record->unseen_until = period.closed_at ? last_notification_at(dispatcher, cached) : 0;
         record->older = map64_put(&outcomes->latest, slot->value->nflog_hash, record);
         add_destinations(dispatcher, record, cached);
 

@@ -621,6 +621,40 @@ static void earlier_start_from_a_peer_lets_its_notification_count(void **state)
     assert_int_equal(latest_outcome()->notified_at, unix_ms_at("50s"));
 }
 
+/* The alert goes to both receivers. It is paged at 30s, and its sender then reports that it ended
+ * at 10s. It fires again with the given start, too briefly for a flush of the primary route.
+ * Returns the outcome of the second incident at the primary receiver. */
+static enum outcome outcome_after_firing_again(const char *starts_at)
+{
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m",
+              .routes = "[{receiver: primary, continue: true},"
+                        " {receiver: secondary, group_wait: 1s, group_interval: 5s}]");
+    FIRE("alertname=A,name=steady");
+    FIRE("alertname=A", .starts_at = "0s");
+    run_until("40s");
+    FIRE("alertname=A", .starts_at = "0s", .ends_at = "10s");
+    run_until("6m");
+
+    FIRE("alertname=A", .starts_at = starts_at, .ends_at = "7m");
+    run_until("20m");
+
+    EXPECT_OUTCOMES(.notified = 3);
+    return incident_outcome(latest_record(), incident_deciding(latest_record(), STR("primary")));
+}
+
+static void no_miss_is_claimed_for_a_period_that_includes_a_page(void **state)
+{
+    (void)state;
+    assert_int_equal(outcome_after_firing_again("0s"), OUTCOME_UNKNOWN);
+}
+
+static void miss_is_known_if_the_incident_began_after_the_last_page(void **state)
+{
+    (void)state;
+    assert_int_equal(outcome_after_firing_again("5m59s"), OUTCOME_MISSED);
+}
+
 /* The peer's log entry lists four alerts, of which it sent two. Alert a was sent (notified), and c
  * was cut off (muted). Whether the resolved alert took the place of b is unknown. */
 static void max_alerts_applies_to_the_notification_of_a_peer(void **state)
@@ -1055,6 +1089,8 @@ int main(void)
         TEST(log_entry_that_arrives_before_its_alert_counts),
         TEST(delayed_log_entry_counts_for_the_incident_of_its_time),
         TEST(earlier_start_from_a_peer_lets_its_notification_count),
+        TEST(no_miss_is_claimed_for_a_period_that_includes_a_page),
+        TEST(miss_is_known_if_the_incident_began_after_the_last_page),
         TEST(max_alerts_applies_to_the_notification_of_a_peer),
         TEST(false_resolution_by_a_peer_does_not_begin_a_new_incident),
         TEST(flap_between_two_flushes_continues_the_incident),
