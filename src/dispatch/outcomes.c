@@ -25,7 +25,7 @@ struct ending {
     struct incident_record *record;
     uint64_t alert;        /* labels_nflog_hash() */
     wall_ms noticed_at;    /* Flushes that began later cannot deliver the incident. */
-    mono_ms peers_done_at; /* From this time on, no peer can. */
+    mono_ms peers_done_at; /* From this time on, no peer can deliver the incident. */
     bool was_reviewed;
     bool counts_failures; /* The alert is not built in, and no failure has been counted yet. */
 };

@@ -131,7 +131,7 @@ static void notified_outcome_has_its_times_in_history_and_metrics(void **state)
     assert_int_equal(latest_record()->began_at, unix_ms_at("-10s"));
     assert_int_equal(latest_outcome()->notified_at, unix_ms_at("31s"));
     assert_int_equal(latest_delay_ms(),
-                     to_ms("31s")); /* It counts from the arrival of the alert. */
+                     to_ms("31s")); /* The delay counts from the arrival of the alert. */
     ASSERT_STR(latest_outcome()->to->integration, "primary/webhook[0]");
 
     enum { BUCKET_15S_TO_35S = 3 };
