@@ -50,6 +50,7 @@
 
 #define FAILURE_MESSAGE "tocsin exited with error"
 #define LISTENERS_MAX   64
+#define RETRY_FILES_MS  10000
 
 /* ---- versions ---- */
 
@@ -160,11 +161,34 @@ void app_stop_prometheus(void *arg)
     prometheus_stop(((struct app *)arg)->prometheus);
 }
 
-static void report_ready(void *arg)
+/* A rollback may restore the files of a replica without its rules, and not restart it. */
+static void retry_files(struct app *app, enum startup_wait before, enum startup_wait wait)
+{
+    const mono_ms now = loop_now(app->process.loop);
+    if (!policy_startup_lacks_rules(before)) {
+        app->startup.retry_at = mono_add(now, RETRY_FILES_MS);
+    } else if (policy_startup_lacks_rules(wait) && !mono_before(now, app->startup.retry_at)) {
+        app->startup.retry_at = mono_add(now, RETRY_FILES_MS);
+        app_retry_load(app);
+    }
+}
+
+/* Records why the server is not ready yet, or makes it ready. */
+static void report_startup(void *arg, enum startup_wait wait)
 {
     struct app *app = arg;
     if (runtime_is_quitting(app->runtime))
         return;
+
+    const enum startup_wait before = atomic_exchange(&app->startup.wait, wait);
+    retry_files(app, before, wait);
+    if (wait == before)
+        return;
+    if (wait != STARTUP_COMPLETE) {
+        log_info("The server is not ready, so that a rollout waits",
+                 LOG_CSTR("reason", policy_startup_wait_text(wait)));
+        return;
+    }
 
     atomic_store(&app->ready, true);
     if (app->has_prometheus) /* Scripts wait for this log message. */
@@ -180,7 +204,7 @@ static bool start_supervisor(void *arg, struct err *err)
                                                 .alerts = app->alerts,
                                                 .gossip_keys = prometheus_gossip_keys,
                                                 .memory_limit_bytes = &app->memory_limit_bytes,
-                                                .started = report_ready,
+                                                .report_startup = report_startup,
                                                 .arg = app };
     if (!supervisor_start(&options, &app->supervisor, err))
         return false;
@@ -305,7 +329,7 @@ static bool is_ready(void *arg, struct buf *why)
     if (atomic_load(&app->ready))
         return !app->alerts || alertmanager_is_ready(app->alerts, why);
     if (app_is_combined(app) && !runtime_is_quitting(app->runtime))
-        buf_c(why, "waiting for the metrics process to start");
+        buf_c(why, policy_startup_wait_text(app->startup.wait));
     return false;
 }
 
@@ -649,7 +673,7 @@ static bool open_routes(void *arg, struct err *err)
 
     /* In combined mode, the supervisor decides when the server is ready. */
     if (!app->supervisor)
-        report_ready(app);
+        report_startup(app, STARTUP_COMPLETE);
     return true;
 }
 

@@ -284,8 +284,7 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
     file_snapshot_decode(app->files, STR_EMPTY);
 }
 
-/* Repeats a failed load. Alerting is left alone if only the metrics process has failed. */
-static void retry_load(void *arg)
+void app_retry_load(void *arg)
 {
     struct app *app = arg;
     if (load_status_failing(app->process.load_status) & app_main_component(app)) {
@@ -320,7 +319,7 @@ bool app_start_reloads(void *arg, struct err *err)
         app->process.config_fs = file_snapshot_fs(app->files);
 
     if (app->options.config_auto_reload || feature_on(&app->process.features, FEATURE_AUTO_RELOAD))
-        app->auto_reload = auto_reload_new(&app->process, app->first_config, retry_load, app);
+        app->auto_reload = auto_reload_new(&app->process, app->first_config, app_retry_load, app);
     return true;
 }
 

@@ -63,6 +63,10 @@ struct app {
         struct loop_timer conditions_timer;
     } child;
 
+    struct {
+        _Atomic enum startup_wait wait;
+        mono_ms retry_at; /* When a replica without its rules reads its files again. */
+    } startup;
     atomic_bool ready;
 };
 
@@ -113,6 +117,10 @@ enum config_scope app_main_component(const struct app *app);
 bool app_load_for_reload(void *arg, struct config **config, struct err *err);
 bool app_start_reloads(void *arg, struct err *err);
 void app_free_reloads(void *arg);
+
+/* Repeats a failed load with the files on disk. Alerting is left alone if only the metrics process
+ * has failed. The argument is the struct app. Must be called on the main thread. */
+void app_retry_load(void *arg);
 
 /* ---- app.c ---- */
 

@@ -218,7 +218,9 @@ static void report_conditions(void *arg)
     if (conditions.text[BUILTIN_CONFIG_INVALID].n == 0)
         conditions.text[BUILTIN_CONFIG_INVALID] = config->extensions.unresolved;
     app->process.alerting->set_conditions(app->process.alerting->arg, &conditions);
-    parent_link_set_copying(app->child.link, prometheus_is_copying(app->prometheus));
+
+    const struct startup_state startup = prometheus_startup_state(app->prometheus);
+    parent_link_set_readiness(app->child.link, &startup);
     config_release(config);
     arena_deinit(&arena);
 }

@@ -83,10 +83,35 @@ bool policy_sender_is_too_large(struct sender_footprint sender, struct memory_us
     return sender.grown_bytes > max_u64(allowed_bytes, SENDER_ALLOWED_BYTES_MIN);
 }
 
-bool policy_startup_waits(const struct startup_state *state)
+enum startup_wait policy_startup_wait(const struct startup_state *state)
 {
-    if (state->child_ready)
-        return state->child_copying && (state->shard_ready || state->waited_ms < STARTUP_WAIT_MS);
-    const bool is_covered = state->peer_ready && !state->child_failed;
-    return state->waited_ms < (is_covered ? STARTUP_WAIT_WITH_PEER_MS : STARTUP_WAIT_MS);
+    const bool may_get_answer =
+        state->waited_ms < (state->has_peers ? PEER_ANSWER_MS : STARTUP_WAIT_MS);
+    const bool stops_for_fault = may_get_answer || state->shard_has_rules;
+
+    if (!state->metrics_ready && state->metrics_failed)
+        return stops_for_fault ? STARTUP_METRICS_FAILED : STARTUP_COMPLETE;
+    if (!state->metrics_ready) {
+        const bool is_covered = state->peer_ready && state->waited_ms < STARTUP_WAIT_WITH_PEER_MS;
+        return may_get_answer || is_covered ? STARTUP_METRICS_STARTING : STARTUP_COMPLETE;
+    }
+
+    if (state->skipped_rule_file && stops_for_fault)
+        return STARTUP_RULE_FILE_SKIPPED;
+    if (state->is_copying && (may_get_answer || state->shard_ready))
+        return STARTUP_COPYING;
+    return STARTUP_COMPLETE;
+}
+
+const char *policy_startup_wait_text(enum startup_wait wait)
+{
+    static const char *const texts[] = {
+        [STARTUP_METRICS_STARTING] = "waiting for the metrics process to start",
+        [STARTUP_METRICS_FAILED] =
+            "the metrics process has failed, so no rule is evaluated; the log has the error",
+        [STARTUP_RULE_FILE_SKIPPED] = "an invalid rule file was skipped; the log has the error",
+        [STARTUP_COPYING] = "waiting for missed samples from peers",
+        [STARTUP_COMPLETE] = "",
+    };
+    return texts[wait];
 }

@@ -68,18 +68,43 @@ struct sender_footprint {
  * limit. */
 bool policy_sender_is_too_large(struct sender_footprint sender, struct memory_usage usage);
 
+/* A starting server waits this long for a configured peer, and an answer counts for as long. */
+#define PEER_ANSWER_MS 30000
+
 struct startup_state {
     int64_t waited_ms;
-    bool child_ready, child_failed;
-    bool peer_ready;    /* Another replica is ready. */
-    bool shard_ready;   /* One of the same shard is. */
-    bool child_copying; /* The metrics process is copying samples, and makes progress. */
+    bool has_peers; /* Other servers are configured as peers. */
+
+    bool metrics_ready;     /* The Prometheus component runs. */
+    bool metrics_failed;    /* Its process has failed at least once. */
+    bool skipped_rule_file; /* It runs without the rules of an invalid file. */
+    bool is_copying;        /* It may still get samples from a peer, and has not stalled. */
+
+    /* What the peers have answered within PEER_ANSWER_MS. */
+    bool peer_ready;      /* Another replica is ready. */
+    bool shard_ready;     /* One of the same shard is. */
+    bool shard_has_rules; /* Such a replica also evaluates all its rule files. */
 };
 
-/* Returns true while the server must not yet report that it is ready. It waits up to 5 s for the
- * metrics process. While another replica is ready and the process has not failed, it waits up to 10
- * minutes, so that a rolling update does not put all replicas into WAL replay at once. It then
- * waits for the copy of samples while a replica of its shard is ready. */
-bool policy_startup_waits(const struct startup_state *state);
+enum startup_wait {
+    STARTUP_METRICS_STARTING,
+    STARTUP_METRICS_FAILED,
+    STARTUP_RULE_FILE_SKIPPED,
+    STARTUP_COPYING,
+    STARTUP_COMPLETE,
+};
+
+/* Returns why a starting server must not yet report that it is ready, or STARTUP_COMPLETE. The
+ * rules are in "Readiness" of docs/developers/internals/isolation.md. */
+enum startup_wait policy_startup_wait(const struct startup_state *state);
+
+/* Returns true for the reasons that other configuration files may remove. */
+static inline bool policy_startup_lacks_rules(enum startup_wait wait)
+{
+    return wait == STARTUP_METRICS_FAILED || wait == STARTUP_RULE_FILE_SKIPPED;
+}
+
+/* Returns the static text of a reason, for /-/ready and the log. */
+const char *policy_startup_wait_text(enum startup_wait wait);
 
 #endif

@@ -268,9 +268,13 @@ struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, str
     return conditions;
 }
 
-bool prometheus_is_copying(struct prometheus *prom)
+struct startup_state prometheus_startup_state(struct prometheus *prom)
 {
-    return prom->copy && sample_copy_delays_readiness(prom->copy);
+    return (struct startup_state){
+        .metrics_ready = true,
+        .skipped_rule_file = gauge_get(&prom->stats.rule_files_skipped) > 0,
+        .is_copying = prom->copy && sample_copy_delays_readiness(prom->copy),
+    };
 }
 
 void prometheus_send_alerts(struct prometheus *prom, const struct alert_spec *alerts, size_t n)

@@ -11,6 +11,7 @@
 #include "base/fs.h"
 #include "base/metric.h"
 #include "config/config.h"
+#include "server/child/policy.h"
 #include "server/runtime/features.h"
 #include "server/runtime/options.h"
 #include "server/runtime/process.h"
@@ -45,8 +46,9 @@ struct api_v1 *prometheus_api(struct prometheus *prom);
  * be called on any thread. */
 struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, struct arena *a);
 
-/* Returns true while readiness should wait for samples from a peer. May be called on any thread. */
-bool prometheus_is_copying(struct prometheus *prom);
+/* Returns the fields of the server's startup state that this component knows. The others are 0.
+ * May be called on any thread. */
+struct startup_state prometheus_startup_state(struct prometheus *prom);
 
 /* Sends alerts as if a rule had produced them, and copies them. May be called on any thread until
  * prometheus_quiesce(). */

@@ -98,6 +98,19 @@ void gossip_options_release(struct gossip_io_options *io)
     gossip_keyring_free(io->keyring);
 }
 
+bool gossip_options_have_peers(const struct options *flags)
+{
+    if (flags->cluster.listen_address.n == 0)
+        return false;
+    for (size_t i = 0; i < flags->cluster.peers.n; i++) {
+        const struct str peer = flags->cluster.peers.v[i];
+        if (!str_eq(peer, flags->cluster.listen_address) &&
+            !str_eq(peer, flags->cluster.advertise_address))
+            return true;
+    }
+    return false;
+}
+
 bool gossip_may_share_state(const struct process *process, bool authenticated)
 {
     return authenticated ||

@@ -21,6 +21,10 @@ MUST_CHECK bool gossip_options_fill(const struct options *flags, struct fs *fs,
 /* Releases the secrets of options that were not used to open a driver. */
 void gossip_options_release(struct gossip_io_options *io);
 
+/* Returns true if gossip is on and --cluster.peer has a value other than the server's own address.
+ * Names are not resolved. May be called on any thread. */
+bool gossip_options_have_peers(const struct options *flags);
+
 /* Returns whether tocsin's own records may be exchanged with peers. Unauthenticated gossip must not
  * offer a way around the web server's authentication. `authenticated` is the field of struct
  * gossip_io_options. */

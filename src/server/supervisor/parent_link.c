@@ -21,7 +21,6 @@
 #include "io/os/progress.h"
 #include "server/child/channel.h"
 #include "server/child/file_snapshot.h"
-#include "server/child/policy.h"
 #include "server/supervisor/protocol.h"
 
 #include <fcntl.h>
@@ -604,12 +603,12 @@ void parent_link_join_reloads(struct parent_link *link)
                &(struct reload_participant){ .arg = link, .ended = reload_ended });
 }
 
-void parent_link_set_copying(struct parent_link *link, bool is_copying)
+void parent_link_set_readiness(struct parent_link *link, const struct startup_state *state)
 {
     struct buf message = { 0 };
-    if (is_copying)
-        buf_byte(&message, 1);
-    send_message(link, MESSAGE_COPYING, &message);
+    pb_write_bool(&message, READINESS_FIELD_COPYING, state->is_copying);
+    pb_write_bool(&message, READINESS_FIELD_SKIPPED_RULE_FILE, state->skipped_rule_file);
+    send_message(link, MESSAGE_READINESS, &message);
 }
 
 void parent_link_ready(struct parent_link *link, int64_t settle_ms)

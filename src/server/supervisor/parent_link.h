@@ -7,6 +7,7 @@
 #define TOCSIN_SERVER_SUPERVISOR_PARENT_LINK_H
 
 #include "server/child/file_snapshot.h"
+#include "server/child/policy.h"
 #include "server/runtime/process.h"
 #include "server/runtime/runtime.h"
 
@@ -38,8 +39,8 @@ void parent_link_set_gossip_receiver(struct parent_link *link,
 /* Registers for the results of reloads. All other participants must have been added. */
 void parent_link_join_reloads(struct parent_link *link);
 
-/* Reports whether readiness should wait for samples from a peer. */
-void parent_link_set_copying(struct parent_link *link, bool is_copying);
+/* Reports the fields is_copying and skipped_rule_file of `state`. */
+void parent_link_set_readiness(struct parent_link *link, const struct startup_state *state);
 
 /* Reports that the first configuration is applied. The rules will have fresh samples after
  * settle_ms. */

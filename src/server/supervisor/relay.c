@@ -21,11 +21,9 @@
 /* A hung child delays /metrics and the explanation of an alert by at most this long. */
 #define FETCH_TIMEOUT_MS 2000
 
-/* A replica counts as ready for this long after it said so. */
-#define PEER_READY_MS 10000
-
-#define READY_QUESTION "?"
-#define READY_ANSWER   "!"
+#define READY_QUESTION      "?"
+#define READY_ANSWER        "!"
+#define READY_WITHOUT_RULES "-"
 
 #define PROMETHEUS_PORT 9090
 
@@ -198,16 +196,23 @@ static void receive_readiness(struct supervisor *supervisor, struct str message)
     char answer[16] = READY_ANSWER;
     if (shard)
         snprintf(answer, sizeof answer, READY_ANSWER "%u", shard);
+    char without_rules[sizeof answer + 1];
+    snprintf(without_rules, sizeof without_rules, "%s" READY_WITHOUT_RULES, answer);
 
     if (str_starts(message, STR(READY_ANSWER))) {
-        supervisor->startup.peer_ready_until = mono_add(now, PEER_READY_MS);
+        const mono_ms until = mono_add(now, PEER_ANSWER_MS);
+        supervisor->startup.peer_ready_until = until;
+        if (str_eq(message, str_c(answer)) || str_eq(message, str_c(without_rules)))
+            supervisor->startup.shard_ready_until = until;
         if (str_eq(message, str_c(answer)))
-            supervisor->startup.shard_ready_until = supervisor->startup.peer_ready_until;
+            supervisor->startup.shard_has_rules_until = until;
     } else if (supervisor->phase == SUPERVISOR_SERVING &&
                now.ms - supervisor->startup.answered_at.ms >= HEARTBEAT_INTERVAL_MS / 2) {
+        const bool has_rules =
+            child_is_ready(supervisor->child.state) && !supervisor->child.skipped_rule_file;
         supervisor->startup.answered_at = now;
         alertmanager_broadcast(supervisor->options.alerts, STR(SUPERVISOR_GOSSIP_KEY),
-                               str_c(answer));
+                               str_c(has_rules ? answer : without_rules));
     }
 }
 

@@ -9,6 +9,7 @@
 #include "base/minmax.h"
 #include "base/wire/pb.h"
 #include "io/os/clock_io.h"
+#include "server/runtime/gossip_options.h"
 
 #include <malloc.h>
 #include <unistd.h>
@@ -129,35 +130,48 @@ struct supervisor_status supervisor_status(struct supervisor *supervisor, struct
 
 /* ---- the wait at startup ---- */
 
-static void report_started(void *arg)
+static void report_startup(void *arg)
 {
-    const struct supervisor *supervisor = arg;
-    supervisor->options.started(supervisor->options.arg);
+    struct supervisor *supervisor = arg;
+    supervisor->startup.is_report_posted = false;
+    supervisor->options.report_startup(supervisor->options.arg, supervisor->startup.wait);
 }
 
-/* Reports that the server has started, once it no longer has to wait for the child. */
+/* Reports to the main thread why the server still waits, or that it has started. */
 static void check_startup(struct supervisor *supervisor)
 {
+    if (supervisor->phase != SUPERVISOR_STARTING)
+        return;
+
     const mono_ms now = loop_now(supervisor->loop);
     const struct startup_state state = {
         .waited_ms = now.ms - supervisor->startup.serving_since.ms,
-        .child_ready = child_is_ready(supervisor->child.state),
-        .child_failed = supervisor->startup.child_failed,
-        .child_copying = supervisor->child.is_copying,
+        .has_peers = gossip_options_have_peers(supervisor->options.process->options),
+        .metrics_ready = child_is_ready(supervisor->child.state),
+        .metrics_failed = supervisor->startup.child_failed,
+        .skipped_rule_file = supervisor->child.skipped_rule_file,
+        .is_copying = supervisor->child.is_copying,
         .peer_ready = mono_before(now, supervisor->startup.peer_ready_until),
         .shard_ready = mono_before(now, supervisor->startup.shard_ready_until),
+        .shard_has_rules = mono_before(now, supervisor->startup.shard_has_rules_until),
     };
-    if (supervisor->phase != SUPERVISOR_STARTING)
-        return;
-    if (policy_startup_waits(&state)) {
+
+    /* The files that have repaired the metrics process may differ in their alerting sections too. */
+    const bool has_rules = state.metrics_ready && !state.skipped_rule_file;
+    if (has_rules && policy_startup_lacks_rules(supervisor->startup.wait))
+        reload_request(supervisor->options.process->reload, /*request=*/NULL);
+
+    supervisor->startup.wait = policy_startup_wait(&state);
+    if (supervisor->startup.wait == STARTUP_COMPLETE) {
+        if (!state.metrics_ready)
+            log_warn("The metrics process is not ready yet, reporting readiness for alerting only");
+        advance_phase(supervisor, SUPERVISOR_SERVING);
+    } else {
         relay_ask_peers(supervisor);
-        return;
     }
 
-    if (!state.child_ready)
-        log_warn("The metrics process is not ready yet, reporting readiness for alerting only");
-    advance_phase(supervisor, SUPERVISOR_SERVING);
-    loop_post(supervisor->options.process->loop, &supervisor->startup.started_call);
+    if (!atomic_exchange(&supervisor->startup.is_report_posted, true))
+        loop_post(supervisor->options.process->loop, &supervisor->startup.report_call);
 }
 
 /* ---- the end of a process ---- */
@@ -294,8 +308,11 @@ static void receive(void *arg, uint8_t type, struct str payload)
         mutex_unlock(&supervisor->status_lock);
     } else if (type == MESSAGE_READY && child->state == CHILD_STARTING) {
         child_ready(supervisor, payload);
-    } else if (type == MESSAGE_COPYING) {
-        child->is_copying = payload.n > 0;
+    } else if (type == MESSAGE_READINESS) {
+        struct pb_field fields[READINESS_FIELDS];
+        (void)pb_last_fields(payload, fields, ARRAY_LEN(fields));
+        child->is_copying = pb_bool(&fields[READINESS_FIELD_COPYING]);
+        child->skipped_rule_file = pb_bool(&fields[READINESS_FIELD_SKIPPED_RULE_FILE]);
     } else if (type == MESSAGE_LOADED) {
         reloads_child_loaded(supervisor, payload);
     } else if (type == MESSAGE_DRAINED) {
@@ -446,8 +463,8 @@ bool supervisor_start(const struct supervisor_options *options, struct superviso
     supervisor->settle_timer = (struct loop_timer){ .fire = child_settled, .arg = supervisor };
     supervisor->overdue_timer = (struct loop_timer){ .fire = heartbeat_overdue, .arg = supervisor };
     supervisor->drain_timer = (struct loop_timer){ .fire = detach, .arg = supervisor };
-    supervisor->startup.started_call =
-        (struct loop_call){ .run = report_started, .arg = supervisor };
+    supervisor->startup.report_call =
+        (struct loop_call){ .run = report_startup, .arg = supervisor };
 
     metric_stats_init(metrics, ARRAY_LEN(metrics), &supervisor->stats);
 

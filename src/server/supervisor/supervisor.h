@@ -15,6 +15,7 @@
 #include "api/web/web.h"
 #include "server/alertmanager/alertmanager.h"
 #include "server/child/file_snapshot.h"
+#include "server/child/policy.h"
 #include "server/runtime/runtime.h"
 
 /* A starting replica uses this gossip key to find out whether another replica is ready. */
@@ -32,8 +33,8 @@ struct supervisor_options {
      * Unlike the limit of the memory policy, it has no minimum. */
     const _Atomic uint64_t *memory_limit_bytes;
 
-    /* Called once, on the main thread, when startup no longer waits for the metrics process. */
-    void (*started)(void *arg);
+    /* Called on the main thread about once a second, until `wait` is STARTUP_COMPLETE. */
+    void (*report_startup)(void *arg, enum startup_wait wait);
     void *arg;
 };
 

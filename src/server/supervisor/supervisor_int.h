@@ -29,10 +29,10 @@ struct child {
     uint64_t reported_bytes, reported_limit_bytes; /* The values of the last MESSAGE_MEMORY. */
     struct memory_demand reported_demand;
     bool stop_requested;
-    bool has_groups;   /* It has reported its rule groups, which are in supervisor.groups. */
-    bool is_copying;   /* See MESSAGE_COPYING. */
-    int64_t settle_ms; /* See parent_link_ready(). */
-    int64_t ready_ms;  /* For how long the process was ready. It is set when it exits. */
+    bool has_groups; /* It has reported its rule groups, which are in supervisor.groups. */
+    bool is_copying, skipped_rule_file; /* See MESSAGE_READINESS. */
+    int64_t settle_ms;                  /* See parent_link_ready(). */
+    int64_t ready_ms; /* For how long the process was ready. It is set when it exits. */
 };
 
 /* A configuration that no child has accepted or rejected yet. */
@@ -71,10 +71,15 @@ struct supervisor {
 
     struct {
         bool child_failed;
-        mono_ms serving_since, peer_ready_until;
-        mono_ms shard_ready_until; /* Like peer_ready_until, for the peers of this shard. */
-        mono_ms answered_at;       /* When this replica last reported that it is ready. */
-        struct loop_call started_call;
+        mono_ms serving_since;
+
+        /* The peers' answers count until these times; see struct startup_state. */
+        mono_ms peer_ready_until, shard_ready_until, shard_has_rules_until;
+        mono_ms answered_at; /* When this replica last reported that it is ready. */
+
+        _Atomic enum startup_wait wait; /* The main thread reads it in report_call. */
+        atomic_bool is_report_posted;
+        struct loop_call report_call;
     } startup;
 
     struct {

@@ -41,42 +41,58 @@ static void supervisor_measures_memory_more_often_near_the_limit(void **state)
     assert_int_equal(policy_memory_check_ms(300 * mib, 230 * mib), 10);
 }
 
-static void startup_waits_longer_for_metrics_while_a_peer_is_ready(void **state)
-{
-    (void)state;
-    static const struct {
-        struct startup_state state;
-        bool waits;
-    } cases[] = {
-        { { .waited_ms = 4999 }, true },
-        { { .waited_ms = 5000 }, false },
-        { { .waited_ms = 0, .child_ready = true, .peer_ready = true }, false },
-        { { .waited_ms = 599999, .peer_ready = true }, true },
-        { { .waited_ms = 600000, .peer_ready = true }, false },
-        { { .waited_ms = 5000, .peer_ready = true, .child_failed = true }, false },
-    };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_int_equal(policy_startup_waits(&cases[i].state), cases[i].waits);
-}
+#define FAILED  .metrics_failed = true
+#define RUNNING .metrics_ready = true
+#define SKIPPED RUNNING, .skipped_rule_file = true
+#define COPYING RUNNING, .is_copying = true
 
-/* A rollout must wait for the copy of samples, but a shard must keep a ready replica. */
-static void startup_waits_for_samples_while_its_shard_is_ready(void **state)
+#define NO_ANSWER    .has_peers = true
+#define OTHER_SHARD  NO_ANSWER, .peer_ready = true
+#define BROKEN_PEER  OTHER_SHARD, .shard_ready = true
+#define HEALTHY_PEER BROKEN_PEER, .shard_has_rules = true
+
+/* A rollout must not replace a peer that has what this replica lacks, but a shard must get a ready
+ * replica. Each state begins with the milliseconds since the start. */
+static void startup_waits_only_while_a_peer_may_have_more(void **state)
 {
     (void)state;
+    enum { DAY = 24 * 3600 * 1000 };
     static const struct {
         struct startup_state state;
-        bool waits;
+        enum startup_wait wait;
     } cases[] = {
-        { { .waited_ms = 3600000, .child_copying = true, .shard_ready = true }, true },
-        { { .waited_ms = 0, .shard_ready = true }, false },
-        { { .waited_ms = 4999, .child_copying = true }, true },
-        { { .waited_ms = 5000, .child_copying = true }, false },
+        { { 0, RUNNING, NO_ANSWER }, STARTUP_COMPLETE },
+        { { 0, RUNNING, FAILED, HEALTHY_PEER }, STARTUP_COMPLETE },
+
+        { { .waited_ms = 4999 }, STARTUP_METRICS_STARTING },
+        { { .waited_ms = 5000 }, STARTUP_COMPLETE },
+        { { 29999, NO_ANSWER }, STARTUP_METRICS_STARTING },
+        { { 30000, NO_ANSWER }, STARTUP_COMPLETE },
+        { { 599999, OTHER_SHARD }, STARTUP_METRICS_STARTING },
+        { { 600000, HEALTHY_PEER }, STARTUP_COMPLETE },
+
+        { { 5000, FAILED }, STARTUP_COMPLETE },
+        { { 29999, FAILED, NO_ANSWER }, STARTUP_METRICS_FAILED },
+        { { 29999, FAILED, BROKEN_PEER }, STARTUP_METRICS_FAILED },
+        { { 30000, FAILED, BROKEN_PEER }, STARTUP_COMPLETE },
+        { { DAY, FAILED, HEALTHY_PEER }, STARTUP_METRICS_FAILED },
+
+        { { 5000, SKIPPED }, STARTUP_COMPLETE },
+        { { 29999, SKIPPED, NO_ANSWER }, STARTUP_RULE_FILE_SKIPPED },
+        { { 30000, SKIPPED, BROKEN_PEER }, STARTUP_COMPLETE },
+        { { DAY, SKIPPED, HEALTHY_PEER }, STARTUP_RULE_FILE_SKIPPED },
+        { { DAY, SKIPPED, .is_copying = true, BROKEN_PEER }, STARTUP_COPYING },
+
+        { { 4999, COPYING }, STARTUP_COPYING },
+        { { 5000, COPYING }, STARTUP_COMPLETE },
+        { { 29999, COPYING, NO_ANSWER }, STARTUP_COPYING },
+        { { 30000, COPYING, OTHER_SHARD }, STARTUP_COMPLETE },
+        { { DAY, COPYING, HEALTHY_PEER }, STARTUP_COPYING },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct startup_state startup = cases[i].state;
-        startup.child_ready = true;
-        startup.peer_ready = true;
-        assert_int_equal(policy_startup_waits(&startup), cases[i].waits);
+        const enum startup_wait wait = policy_startup_wait(&cases[i].state);
+        if (wait != cases[i].wait)
+            fail_msg("case %zu has the reason \"%s\"", i, policy_startup_wait_text(wait));
     }
 }
 
@@ -138,8 +154,7 @@ int main(void)
         cmocka_unit_test(metrics_process_restart_delay_doubles_up_to_its_limit),
         cmocka_unit_test(missing_heartbeat_is_a_hang_sooner_than_a_stalled_thread),
         cmocka_unit_test(supervisor_measures_memory_more_often_near_the_limit),
-        cmocka_unit_test(startup_waits_longer_for_metrics_while_a_peer_is_ready),
-        cmocka_unit_test(startup_waits_for_samples_while_its_shard_is_ready),
+        cmocka_unit_test(startup_waits_only_while_a_peer_may_have_more),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,78 @@
+"""Tests that a mistake in the metrics configuration stops a rollout at the first replica, as it does
+with Prometheus, and that alerting works in spite of it.
+"""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from harness import Server, Sink, alert, call, free_port, post_alerts, scratch, wait_for
+
+pytestmark = [pytest.mark.slow, pytest.mark.crashes("metrics process failed")]
+
+DEADLINE_S = 90
+
+
+class Replica(Server):
+    """A combined server whose configuration has the mistake "job", "rule" or None."""
+
+    def __init__(self, sink, peers, number, mistake, shard=0):
+        self.sink, self.rules = sink, Path(scratch(), "rules.yml")
+        flags = [
+            f"--storage.tsdb.path={scratch()}",
+            f"--cluster.shard={shard}",
+            "--cluster.peer-timeout=1s",
+            *(f"--cluster.peer={peer}" for peer in peers),
+        ]
+        super().__init__(self.render(mistake), cluster=peers[number], extra=flags, wait=False)
+
+    def render(self, mistake):
+        """Writes the rule file, and returns the configuration."""
+        rule = {"record": "one", "expr": "vector(1" if mistake == "rule" else "vector(1)"}
+        self.rules.write_text(json.dumps({"groups": [{"name": "app", "rules": [rule]}]}))
+        receiver = "new" if mistake else "old"
+        job = {"job_name": "app", "scrape_timeout": "2m" if mistake == "job" else "10s"}
+        config = {
+            "rule_files": [str(self.rules)],
+            "scrape_configs": [job],
+            "route": {"receiver": receiver, "group_by": ["alertname"], "group_wait": "0s"},
+            "receivers": [{"name": receiver, "webhook_configs": [{"url": self.sink.url}]}],
+        }
+        return json.dumps(config)
+
+    def get(self, path):
+        return call(self.port, "GET", path)
+
+
+def wait_for_notification(sink, name):
+    wait_for(
+        name, lambda: any(b["groupLabels"]["alertname"] == name for b in sink.bodies()), DEADLINE_S
+    )
+
+
+def test_broken_replica_is_unready_only_beside_a_healthy_one():
+    """Shard 0 has a healthy replica, which refuses the first join. Shard 1 has none."""
+    sink, peers = Sink(), [f"127.0.0.1:{free_port()}" for _ in range(6)]
+    bad_job, bad_rule = Replica(sink, peers, 0, "job"), Replica(sink, peers, 1, "rule")
+    wait_for("the reason", lambda: b"has failed" in bad_job.get("/-/ready").body, DEADLINE_S)
+    wait_for("the reason", lambda: b"rule file" in bad_rule.get("/-/ready").body, DEADLINE_S)
+    post_alerts(bad_job.port, alert("PostedWhileUnready"))
+    wait_for_notification(sink, "PostedWhileUnready")
+
+    Replica(sink, peers, 2, None).wait_ready(DEADLINE_S)
+    others = [Replica(sink, peers, n, m, shard=1) for n, m in ((3, "job"), (4, "rule"), (5, "job"))]
+    for replica in others:
+        replica.wait_ready(DEADLINE_S)
+    assert [replica.get("/-/ready").status for replica in (bad_job, bad_rule)] == [503, 503]
+    post_alerts(others[0].port, alert("PostedWhileBroken"))
+    wait_for_notification(sink, "PostedWhileBroken")
+    wait_for_notification(sink, "TocsinConfigInvalid")
+
+    # A rollback restores the files, and neither restarts nor reloads the server.
+    for replica in (bad_job, bad_rule):
+        Path(replica.config_path).write_text(replica.render(None))
+    for replica in (bad_job, bad_rule):
+        replica.wait_ready(DEADLINE_S)
+        assert b"vector(1)" in replica.get("/api/v1/rules").body
+        wait_for("the restored receiver", lambda: b'"old"' in replica.get("/api/v2/receivers").body)
