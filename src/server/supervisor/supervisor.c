@@ -156,7 +156,7 @@ static void check_startup(struct supervisor *supervisor)
         .shard_has_rules = mono_before(now, supervisor->startup.shard_has_rules_until),
     };
 
-    /* The files that have repaired the metrics process may differ in their alerting sections too. */
+    /* The repaired files may differ in their alerting sections too. */
     const bool has_rules = state.metrics_ready && !state.skipped_rule_file;
     if (has_rules && policy_startup_lacks_rules(supervisor->startup.wait))
         reload_request(supervisor->options.process->reload, /*request=*/NULL);
