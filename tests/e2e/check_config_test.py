@@ -299,7 +299,9 @@ BROKEN = [
     ("rout: {receiver: r}\nrecievers: [{name: r}]", 1),
     ("global: {}\nscrape_configs:\njob_name: a\nscheme: http\nstatic_configs: []", 3),
     ((RULES % "up").replace("groups", "group"), 1),
-    ("- alert: A\n  expr: up", 1),
+    (RULES % "up" + "severity: page", 5),
+    ("route:\n  receiver: r\n  " + RECEIVERS, 3),
+    ("globl: {}\nscrape_configs: []", 1),
     ("groups:\n- name: g\n  rules:\n  - alert: A\n    expr: up\n    for: {{ $value }} m", 6),
     (RULES % "up{} || down", 4),
     (RECEIVERS + "route:\n  group_by: [a]\n  receiver: nobody", 4),
@@ -323,6 +325,35 @@ def test_broken_file_is_found_and_has_the_line_of_its_key(tmp_path):
     assert {f"{i}/f.yml:{line}" for i, (_, line) in enumerate(BROKEN)} - places == set()
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "- alert: A\n  expr: up",
+        "alert: A\nexpr: up",
+        "name: g\nrules: [{alert: A, expr: up}]",
+        "enabled: true\n" + RULES % "up",
+        "route: {receiver: r}",
+        "receivers: [{name: r, webhook_configs: [{url: 'http://a'}]}]",
+        "route: /contact\nreceivers: [ann@example.com]",
+        "server: {}\nscrape_configs: []",
+    ],
+)
+def test_wrong_shape_fails_only_if_named_or_referred_to(tmp_path, text):
+    files = {"parts/f.yml": text, "r.yml": RULES % "up"}
+    assert check(tmp_path, files, ".") == (0, ["parts/f.yml:0 not-checked"])
+    assert check(tmp_path, {}, ".", "parts/f.yml")[0] == 1
+    code, findings = check(tmp_path, {"p.yml": "rule_files: [/srv/parts/*.yml]"}, ".")
+    assert code == 1 and all(f.endswith("invalid-rule") for f in findings)
+
+
+def test_wrong_shape_fails_under_a_usual_name(tmp_path):
+    values = "serverFiles: {%s: {http_server_config: {}}}"
+    files = {"v.yml": values % "web.yml", "r.yml": RULES % "up"}
+    assert check(tmp_path, files, ".") == (0, ["v.yml:0 not-checked"])
+    assert check(tmp_path, {"v.yml": values % "alerting_rules.yml"}, ".")[0] == 1
+    assert check(tmp_path, files | {"alertmanager.yml": "route: {receiver: r}"}, ".")[0] == 1
+
+
 def test_unsupported_file_is_named_and_fails_a_strict_check(tmp_path):
     unchecked = {
         "a.yml.j2": CONFIG % "",
@@ -330,6 +361,7 @@ def test_unsupported_file_is_named_and_fails_a_strict_check(tmp_path):
         "chart/templates/r.yaml": RULES % "up",
         "config.yaml": manifest("AlertmanagerConfig"),
         "envsubst.yml": RULES % "load > ${LIMIT}",
+        "fleet.yml": CONFIG % "" + "  webhook_configs: [{url: 'http://${ .Site }/'}]",
         "flux.yaml": manifest(
             "HelmRelease",
             spec={

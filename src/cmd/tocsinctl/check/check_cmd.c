@@ -95,6 +95,7 @@ struct check {
     size_t named_count, files_count, files_capacity;
     struct documents local;    /* All whole files, without their texts. */
     struct documents embedded; /* The parts that have a file name. */
+    struct documents doubtful; /* Guesses of the wrong shape, checked only if referred to. */
     enum file_origin origin;   /* Of the file that is being read. */
     bool has_directory, has_alerting_config;
 
@@ -257,6 +258,12 @@ static void add_document(void *arg, const struct document *document)
 
     /* A manifest cannot serve as the file that a configuration refers to. */
     whole->kind = document->resource.n ? FILE_UNCHECKED : document->kind;
+
+    const struct str name = document->key.n ? document->key : document->path;
+    if (document->is_guess && file_has_wrong_shape(name, document->text, document->kind)) {
+        append_document(check->ctl->arena, &check->doubtful, document);
+        return;
+    }
 
     struct config_finding finding = { .file = document->path,
                                       .line = document->line,
@@ -648,6 +655,24 @@ static void check_other(struct check *check, const struct file *file)
     }
 }
 
+/* Names a document of the wrong shape, unless a configuration has loaded it. */
+static void report_doubtful(struct check *check, const struct document *document)
+{
+    const struct config_finding finding = {
+        .kind = FINDING_NOT_CHECKED,
+        .file = document->path,
+        .field = document->key,
+        .message =
+            arena_printf(check->ctl->arena, "this does not have the structure of a complete %s",
+                         kinds[document->kind].noun),
+        .remedy = "if a server loads it as it is, name it on the command line",
+    };
+
+    /* The parts of a chart's values share one path, so a reference does not identify a part. */
+    if (document->resource.n || !map_get(&check->referenced_paths, document->path))
+        add_finding(check, &finding);
+}
+
 /* ---- Output ---- */
 
 /* Orders errors before warnings, and each by their place. */
@@ -818,6 +843,8 @@ static int check_finish(struct check *check)
             check_config(check, check->files[i]);
     for (size_t i = 0; i < check->named_count; i++)
         check_other(check, &check->files[i]);
+    for (size_t i = 0; i < check->doubtful.n; i++)
+        report_doubtful(check, &check->doubtful.v[i]);
 
     mem_sort(check->findings, check->findings_count, sizeof *check->findings, compare_findings);
     if (str_eq(ctl->flags.output, STR("json")))
@@ -839,6 +866,12 @@ static const struct flag check_group_flags[] = {
     EXPAND_ENV_FLAG,
 };
 
+static bool is_directory(struct str path)
+{
+    struct fs_stat status;
+    return fs_posix()->stat(fs_posix(), path, &status, &(struct err){ 0 }) && status.is_dir;
+}
+
 static int run_check_files(struct ctl *ctl)
 {
     const struct check_files_flags *flags = ctl->command_flags;
@@ -846,14 +879,14 @@ static int run_check_files(struct ctl *ctl)
     struct check check;
     if (!check_init(&check, ctl, flags, group->lookback_ns / CTL_NS_PER_MS))
         return ctl_fail(ctl);
-    for (size_t i = 0; i < flags->files.n; i++) {
-        const struct str path = flags->files.v[i];
-        struct fs_stat status;
-        if (fs_posix()->stat(fs_posix(), path, &status, &(struct err){ 0 }) && status.is_dir)
-            read_directory(&check, path, FILE_FOUND);
-        else
-            read_file(&check, path, FILE_NAMED, FILE_UNKNOWN);
-    }
+
+    /* A file is read once, and counts as named even if a named directory contains it. */
+    for (size_t i = 0; i < flags->files.n; i++)
+        if (!is_directory(flags->files.v[i]))
+            read_file(&check, flags->files.v[i], FILE_NAMED, FILE_UNKNOWN);
+    for (size_t i = 0; i < flags->files.n; i++)
+        if (is_directory(flags->files.v[i]))
+            read_directory(&check, flags->files.v[i], FILE_FOUND);
     return check_finish(&check);
 }
 

@@ -45,6 +45,11 @@ enum file_origin {
 enum file_kind file_kind_of(struct str path, struct str text, enum file_origin origin,
                             struct err *err);
 
+/* Returns true if a text that resembles a configuration or a rule file has a top level that neither
+ * a misspelling nor wrong indentation explains. It may then be a fragment that a tool includes, or
+ * belong to another program. Returns false for other kinds and for invalid YAML. */
+bool file_has_wrong_shape(struct str path, struct str text, enum file_kind kind);
+
 /* Return true if the name has an extension of a template, or of any file that can be checked. */
 bool file_name_is_template(struct str name);
 bool file_name_is_checkable(struct str name);
@@ -68,6 +73,7 @@ struct document {
     struct str
         text; /* Except in a string value, everything has the line that it has in the file. */
     bool is_rule_resource; /* The text is the spec of a PrometheusRule. */
+    bool is_guess;         /* Neither the command line nor a known key says what the kind is. */
     struct str reason;     /* Why the kind is FILE_UNKNOWN or FILE_UNCHECKED. */
     uint32_t line;         /* The line that `reason` concerns, or 0. */
 };

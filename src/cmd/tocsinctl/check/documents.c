@@ -18,6 +18,7 @@ static void recognize(const struct document_walk *walk, struct document *documen
     struct err err;
     const struct str name = document->key.n ? document->key : walk->path;
     document->kind = file_kind_of(name, document->text, origin, &err);
+    document->is_guess = origin != FILE_NAMED;
     document->reason = arena_str(walk->arena, err_without_position(&err));
     document->line = err.line;
 }

@@ -344,7 +344,7 @@ static bool has_jinja_variable(struct str line)
 bool text_needs_rendering(struct str text)
 {
     const char *const *markers = WORDS("{% ", "{%-", "<%", " .Values.", "$.Values.", " .Release.",
-                                       "{{ include ", "{{- include ");
+                                       "{{ include ", "{{- include ", "${ .");
     for (struct str line; str_split(&text, '\n', &line);)
         if (!str_starts(str_trim(line), STR("#")) &&
             (contains_any(line, markers) || has_jinja_variable(line)))
@@ -384,6 +384,56 @@ bool file_name_is_checkable(struct str name)
 {
     return file_name_is_yaml(name) || file_name_is_template(name) || file_name_is_source(name) ||
            has_suffix(name, WORDS(".template", ".conf"));
+}
+
+/* ---- Shapes ---- */
+
+/* Returns true if a mapping starts with the key or a misspelling of it. Only the first key is
+ * telling, because any later one may have lost its indentation. */
+static bool starts_with_key(const struct yaml_node *root, const char *key)
+{
+    const struct yaml_node first = { .kind = YAML_MAPPING, .pairs = root->pairs, .n = 1 };
+    return root->kind == YAML_MAPPING && root->n > 0 && get_similar(&first, key);
+}
+
+static bool starts_with_field(const struct yaml_node *root, const struct bind_type *type)
+{
+    for (size_t i = 0; i < type->fields_count; i++) {
+        const struct bind *field = &type->fields[i];
+        if (field->kind == BIND_KIND_INLINE ? starts_with_field(root, field->type)
+                                            : starts_with_key(root, field->key))
+            return true;
+    }
+    return false;
+}
+
+static bool has_config_shape(struct str text, const struct yaml_node *root)
+{
+    const struct yaml_node *route = get_similar(root, "route");
+    if (get_similar(root, "scrape_configs"))
+        return starts_with_field(root, &config_bind);
+    if (!node_is_alerting_config(root))
+        return starts_with_field(root, &config_bind) && !(route && route->kind == YAML_STRING);
+
+    /* Both sections are required, but one may be indented below another section. */
+    const bool has_route = route || has_key_line(text, ANY_LEVEL, WORDS("route", "receiver"));
+    const bool has_receivers =
+        get_similar(root, "receivers") || has_key_line(text, ANY_LEVEL, WORDS("receivers"));
+    return has_route && has_receivers;
+}
+
+bool file_has_wrong_shape(struct str path, struct str text, enum file_kind kind)
+{
+    if (kind != FILE_RULES && (kind != FILE_CONFIG || has_usual_name(path)))
+        return false;
+
+    struct yaml_doc doc;
+    bool fits = true;
+    if (yaml_parse(&doc, text, &(struct err){ 0 }) && doc.root)
+        fits = kind == FILE_RULES ? starts_with_key(doc.root, "groups")
+                                  : has_config_shape(text, doc.root);
+    yaml_doc_deinit(&doc);
+    return !fits;
 }
 
 /* ---- The decision ---- */

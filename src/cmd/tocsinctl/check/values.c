@@ -204,6 +204,8 @@ static bool visit_known(const struct search *search, struct str parent_key,
                              with_key(walk->arena, &start, "scrape_configs", value));
     } else if (str_eq(parent_key, STR("serverFiles")) && is_mapping) {
         struct document file = { .kind = FILE_OTHER, .key = key };
+        file.is_guess = !str_is_one_of(key, WORDS("prometheus.yml", "alerting_rules.yml",
+                                                  "recording_rules.yml", "alerts", "rules"));
         if (value->n > 0)
             file.kind = str_eq(key, STR("prometheus.yml")) ? FILE_CONFIG : FILE_RULES;
         documents_visit_tree(walk, file, value);
