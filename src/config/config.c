@@ -749,8 +749,10 @@ static void load(struct config *config, const struct config_options *options,
                  struct config_cursor *cursor)
 {
     const enum config_scope components = components_of(config, options);
-    config->variables = (struct config_variables){ .mode = options->variables,
-                                                   .environment = options->environment };
+    config->variables =
+        (struct config_variables){ .mode = options->variables,
+                                   .environment = options->environment,
+                                   .allows_unset = options->allows_unset_variables };
     for (size_t i = 0; i < config->sources_count; i++)
         config_variables_apply(&config->variables, &config->sources[i], &config->arena);
     isolate_stray_sections(config, cursor->binding);
@@ -780,11 +782,30 @@ static void load(struct config *config, const struct config_options *options,
         resolve_paths(config, cursor);
 }
 
+struct failed_load {
+    const struct config *config;
+    const struct config_options *options;
+    struct binding *binding;
+};
+
+static void report_finding(void *arg, const struct config_finding *finding)
+{
+    const struct failed_load *failure = arg;
+    struct config_finding copy = *finding;
+    config_variables_allow_for_unset(&failure->config->variables, &copy);
+    failure->options->report(failure->options->report_arg, &copy);
+}
+
+/* Adds an error to those of the binding, and reports a warning at once. */
 static void record_finding(void *arg, const struct config_finding *finding)
 {
-    struct binding *binding = arg;
-    binding->file = finding->file;
-    bind_error_add(binding, finding->line, finding->field, finding->message);
+    const struct failed_load *failure = arg;
+    if (!finding_kind_is_error(finding->kind)) {
+        report_finding(arg, finding);
+        return;
+    }
+    failure->binding->file = finding->file;
+    bind_error_add(failure->binding, finding->line, finding->field, finding->message);
 }
 
 /* Returns the message of an error without the values of variables, and with a hint if there is
@@ -801,13 +822,15 @@ static struct str revise_message(struct config *config, const struct bind_error 
     }
 
     const struct variable_use *use = config_variables_use_at(variables, error);
-    if (!use)
+    if (!use || use->is_unset)
         return config_variables_hide(variables, arena, error->message);
     if (variables->mode != VARIABLES_EXPANDED)
         return arena_printf(arena, "%.*s; ${%.*s} is expanded only with --config.expand-env",
                             STR_ARG(error->message), STR_ARG(use->name));
 
-    const struct str message = config_variables_hide_quotations(variables, arena, error->message);
+    const struct str message =
+        use->is_public ? config_variables_hide(variables, arena, error->message)
+                       : config_variables_hide_quotations(variables, arena, error->message);
     return arena_printf(arena, "%.*s (after expanding ${%.*s})", STR_ARG(message),
                         STR_ARG(use->name));
 }
@@ -908,9 +931,9 @@ bool config_load_files(const struct config_input *inputs, size_t count,
     }
 
     if (options->report) {
-        config_lint(config, options->fs, record_finding, &binding);
-        config_report_errors(options->path, &binding.errors, err, options->report,
-                             options->report_arg);
+        struct failed_load failure = { config, options, &binding };
+        config_lint(config, options->fs, record_finding, &failure);
+        config_report_errors(options->path, &binding.errors, err, report_finding, &failure);
     }
     if (options->errors)
         bind_errors_write(&binding.errors, SIZE_MAX, options->errors);

@@ -69,6 +69,10 @@ struct config_options {
 
     enum variables_mode variables; /* How ${NAME} is treated in the alerting sections. */
 
+    /* For checks that run without the server's secrets: a variable for which `environment` returns
+     * a NULL pointer gets a placeholder and a warning. An empty variable remains an error. */
+    bool allows_unset_variables;
+
     /* Resolves those variables, and $NAME in external labels. It returns an empty string for one
      * that is unset. If the callback is NULL, all variables are unset. */
     struct str (*environment)(const char *name);
@@ -208,7 +212,7 @@ bool config_receiver_is_actionable(const struct config *config,
  * status API returns it as config.original. The settings of an extensions file are left out,
  * because clients parse the text with Alertmanager's loader. If variables were expanded, the text
  * has their placeholders and begins with CONFIG_PLACEHOLDERS_COMMENT. */
-#define CONFIG_PLACEHOLDERS_COMMENT "# The values of environment variables are not shown.\n"
+#define CONFIG_PLACEHOLDERS_COMMENT "# Some values of environment variables are not shown.\n"
 void config_dump(const struct config *config, struct buf *out);
 
 /* Appends the effective Prometheus configuration for /api/v1/status/config. retention holds the

@@ -28,12 +28,13 @@ void lint_report_as(const struct linter *linter, enum finding_kind kind, uint32_
     arena_init(&arena, ARENA_NO_LIMIT);
     const struct str shown =
         config_variables_hide(&linter->config->variables, &arena, buf_view(&message));
-    const struct config_finding finding = { .kind = kind,
-                                            .file = linter->source->path,
-                                            .line = line,
-                                            .field = buf_view(&linter->field),
-                                            .message = shown,
-                                            .remedy = remedy };
+    struct config_finding finding = { .kind = kind,
+                                      .file = linter->source->path,
+                                      .line = line,
+                                      .field = buf_view(&linter->field),
+                                      .message = shown,
+                                      .remedy = remedy };
+    config_variables_allow_for_unset(&linter->config->variables, &finding);
     linter->report(linter->arg, &finding);
     arena_deinit(&arena);
     buf_deinit(&message);
@@ -416,6 +417,8 @@ void config_lint(const struct config *config, struct fs *fs, config_finding_fn *
     struct linter linter = { .config = config, .fs = fs, .report = report, .arg = arg };
     walk_sources(&linter);
     buf_deinit(&linter.field);
+    for (size_t i = 0; config->route && i < config->variables.warnings_count; i++)
+        report(arg, &config->variables.warnings[i]);
 }
 
 void config_review(const struct config *config, const struct config_review_options *options,

@@ -17,6 +17,7 @@
  *  - a file of `templates` that cannot be read or parsed;
  *  - a templated field of a receiver or route that cannot be parsed.
  *
+ * The warnings about variables that were not expanded follow.
  * Files are read through `fs`; if it is NULL, no file exists. May be called on any thread. */
 void config_lint(const struct config *config, struct fs *fs, config_finding_fn *report, void *arg);
 

@@ -4,6 +4,8 @@
 #include "config/variables.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
+#include "base/url/url.h"
 #include "base/utf8.h"
 #include "config/lint_int.h"
 #include "io/http/secret_fragments.h"
@@ -51,6 +53,22 @@ bool config_text_has_variable(struct str text)
     return next_reference(&text, &(struct reference){ 0 });
 }
 
+/* Returns true if a text without references is only $NAME, $(NAME) or a form such as ${a-b}. */
+static bool resembles_variable(struct str text)
+{
+    if (!str_starts(text, STR("$")))
+        return false;
+    const bool is_enclosed = (str_starts(text, STR("${")) && str_ends(text, STR("}"))) ||
+                             (str_starts(text, STR("$(")) && str_ends(text, STR(")")));
+    const struct str name = is_enclosed ? str_sub(text, 2, text.n - 3) : str_from(text, 1);
+    for (size_t i = 0; i < name.n && !is_enclosed; i++)
+        if (!ascii_is_alnum(name.p[i]) && name.p[i] != '_')
+            return false;
+
+    /* "${{ .Value }}" is a template after a currency sign. */
+    return name.n > 0 && !ascii_is_digit(name.p[0]) && name.p[0] != '{';
+}
+
 /* ---- One value ---- */
 
 struct walk {
@@ -60,11 +78,28 @@ struct walk {
     struct buf field;
 };
 
+/* Returns a copy of the path of the current field. */
+static struct str copy_field(const struct walk *walk)
+{
+    return arena_str(walk->arena, str_sub(buf_view(&walk->field), 0, BIND_QUOTE_MAX));
+}
+
+/* Records a warning about the current field. Its message must be static or in the arena. */
+static void add_warning(const struct walk *walk, struct config_finding warning)
+{
+    struct config_variables *variables = walk->variables;
+    warning.file = walk->source->path;
+    warning.field = copy_field(walk);
+    ARENA_RESERVE(walk->arena, variables->warnings, variables->warnings_capacity,
+                  variables->warnings_count + 1);
+    variables->warnings[variables->warnings_count++] = warning;
+}
+
 static void add_hidden_value(const struct walk *walk, struct str value)
 {
     struct config_variables *variables = walk->variables;
     value = str_trim(value);
-    if (value.n == 0 || map_get(&variables->values, value))
+    if (value.n == 0 || str_eq(value, STR("/")) || map_get(&variables->values, value))
         return;
 
     const struct str quoted = go_quote_in(walk->arena, value);
@@ -73,9 +108,55 @@ static void add_hidden_value(const struct walk *walk, struct str value)
     secret_fragments_add(&variables->fragments, value);
 }
 
+struct byte_range {
+    size_t start, end;
+};
+
+/* A YAML value during its expansion. */
+struct expansion {
+    struct variable_use *use;
+    struct byte_range *values; /* The parts of the result that came from the environment. */
+    size_t values_count, values_capacity;
+};
+
+/* Hides what the environment has contributed to one range of an expanded text. */
+static void hide_range(const struct walk *walk, const struct expansion *expansion, struct str text,
+                       struct byte_range range)
+{
+    for (size_t i = 0; i < expansion->values_count; i++) {
+        const size_t start = max_size(range.start, expansion->values[i].start);
+        const size_t end = min_size(range.end, expansion->values[i].end);
+        if (start < end)
+            add_hidden_value(walk, str_sub(text, start, end - start));
+    }
+}
+
+/* Hides the values in an expanded text from messages, except for the scheme and host of a URL. */
+static void hide_values(const struct walk *walk, const struct bind *entry,
+                        const struct expansion *expansion, struct str text)
+{
+    struct http_url url;
+    size_t end = 0;
+    if (str_ends(str_c(entry->key), STR("url")) &&
+        http_url_parse(walk->arena, text, &url, &(struct err){ 0 }) && url.host.n > 0) {
+        struct byte_range credentials = { .start = str_find(text, STR("//")) + strlen("//") };
+        for (end = credentials.start; end < text.n && !strchr("/?#", text.p[end]); end++)
+            if (text.p[end] == '@')
+                credentials.end = end;
+
+        /* Errors mask the password, so the user name must be recognized without it. */
+        size_t colon = credentials.start;
+        while (colon < credentials.end && text.p[colon] != ':')
+            colon++;
+        hide_range(walk, expansion, text, (struct byte_range){ credentials.start, colon });
+        hide_range(walk, expansion, text, (struct byte_range){ colon + 1, credentials.end });
+    }
+    hide_range(walk, expansion, text, (struct byte_range){ end, text.n });
+}
+
 /* Appends the value of a reference. Returns NULL, or the error for struct variable_use. */
 static const char *append_value(const struct walk *walk, const struct reference *reference,
-                                struct buf *out)
+                                struct expansion *expansion, struct buf *out)
 {
     const bool has_default = str_starts(reference->modifier, STR(":-"));
     if (reference->modifier.n > 0 && !has_default)
@@ -83,9 +164,18 @@ static const char *append_value(const struct walk *walk, const struct reference 
     if (str_contains(reference->modifier, STR("${")))
         return "has another variable in its default";
 
-    struct str value = STR_EMPTY;
+    struct str value = { 0 };
     if (walk->variables->environment)
         value = walk->variables->environment(arena_cstr(walk->arena, reference->name));
+    if (!value.p && !has_default && walk->variables->allows_unset) {
+        expansion->use->is_unset = true;
+        expansion->use->name = reference->name;
+        return NULL;
+    }
+
+    /* A secret that was created with echo or from a file ends with a newline. */
+    while (str_ends(value, STR("\n")) || str_ends(value, STR("\r")))
+        value.n--;
     if (value.n == 0 && !has_default)
         return "is unset or empty, and has no default";
     if (!utf8_valid(value))
@@ -93,15 +183,17 @@ static const char *append_value(const struct walk *walk, const struct reference 
     if (walk->variables->bytes + out->n + value.n > YAML_BYTES_MAX)
         return "makes the configuration too large";
 
-    add_hidden_value(walk, value);
+    MEM_RESERVE(expansion->values, expansion->values_capacity, expansion->values_count + 1);
+    expansion->values[expansion->values_count++] = (struct byte_range){ out->n, out->n + value.n };
     buf_str(out, value.n > 0 ? value : str_from(reference->modifier, strlen(":-")));
     return NULL;
 }
 
-/* Returns the text with its escapes resolved. If `use` is NULL, the references only lose their
- * defaults. Otherwise they are expanded, and an error is recorded in *use. */
-static struct str rewrite(const struct walk *walk, struct str text, struct variable_use *use)
+/* Returns the text with its escapes resolved. If `expansion` is NULL, the references only lose
+ * their defaults. Otherwise they are expanded, and an error is recorded in expansion->use. */
+static struct str rewrite(const struct walk *walk, struct str text, struct expansion *expansion)
 {
+    struct variable_use *use = expansion ? expansion->use : NULL;
     struct buf out = { 0 };
     for (struct reference reference; next_reference(&text, &reference);) {
         buf_str(&out, reference.before);
@@ -110,7 +202,7 @@ static struct str rewrite(const struct walk *walk, struct str text, struct varia
         } else if (!use) {
             buf_printf(&out, "${%.*s}", STR_ARG(reference.name));
         } else if (!use->error) {
-            use->error = append_value(walk, &reference, &out);
+            use->error = append_value(walk, &reference, expansion, &out);
             if (use->error)
                 use->name = reference.name;
         }
@@ -148,15 +240,22 @@ static bool scalar_accepts(const struct bind_scalar *scalar, struct str text)
 }
 
 /* Returns `text` if the field accepts it, and otherwise a value that it does accept. */
-static struct str placeholder_for(const struct bind *entry, struct str text)
+static struct str placeholder_for(const struct walk *walk, const struct bind *entry,
+                                  struct str text)
 {
     /* The enclosing object validates these strings, so their type does not say what is valid. */
     static const struct {
         const char *key, *value;
+        const char *within; /* If the key is ambiguous, a part of the field's path. */
     } by_key[] = {
-        { "start_time", "00:00" },    { "end_time", "24:00" },    { "location", "UTC" },
-        { "parse_mode", "HTML" },     { "message_type", "text" }, { "api_type", "auto" },
-        { "thread_by_date", "none" },
+        { .key = "start_time", .value = "00:00" },
+        { .key = "end_time", .value = "24:00" },
+        { .key = "location", .value = "UTC" },
+        { .key = "parse_mode", .value = "HTML" },
+        { .key = "message_type", .value = "text" },
+        { .key = "api_type", .value = "auto" },
+        { .key = "thread_by_date", .value = "none" },
+        { .key = "type", .value = "team", .within = ".responders[" },
     };
     static const char *const candidates[] = {
         "placeholder.invalid:25", "https://placeholder.invalid/", "1m", "1", "monday",
@@ -172,7 +271,8 @@ static struct str placeholder_for(const struct bind *entry, struct str text)
     if (entry->kind == BIND_KIND_ENUM)
         return str_c(entry->names[entry->names[0][0] ? 0 : 1]);
     for (size_t i = 0; i < ARRAY_LEN(by_key); i++)
-        if (strcmp(entry->key, by_key[i].key) == 0)
+        if (strcmp(entry->key, by_key[i].key) == 0 &&
+            (!by_key[i].within || str_contains(buf_view(&walk->field), str_c(by_key[i].within))))
             return str_c(by_key[i].value);
 
     if (!entry->scalar || scalar_accepts(entry->scalar, text))
@@ -185,14 +285,18 @@ static struct str placeholder_for(const struct bind *entry, struct str text)
     return text;
 }
 
-/* Returns true if the field defines or refers to a receiver or a time interval. */
-static bool is_name(const struct bind *entry)
+/* Returns true if the current field decides the routing or muting of alerts, which clients such as
+ * amtool compute from the displayed configuration, or is a name that the API lists. */
+static bool is_public(const struct walk *walk, const struct bind *entry)
 {
-    static const char *const references[] = { "receiver", "mute_time_intervals",
-                                              "active_time_intervals", NULL };
-    return str_is_one_of(str_c(entry->key), references) ||
-           entry == lint_find_entry(&config_receiver_bind, STR("name")) ||
-           entry == lint_find_entry(&named_interval_bind, STR("name"));
+    static const char *const sections[] = { "route.", "inhibit_rules[", "time_intervals[",
+                                            "mute_time_intervals[" };
+    for (size_t i = 0; i < ARRAY_LEN(sections); i++)
+        if (str_starts(buf_view(&walk->field), str_c(sections[i])))
+            return true;
+    return entry == lint_find_entry(&config_receiver_bind, STR("name")) ||
+           entry == lint_find_entry(&fallback_bind, STR("receiver")) ||
+           entry == lint_find_entry(&heartbeat_config_bind, STR("name"));
 }
 
 static const struct yaml_node *replace_value(const struct walk *walk, const struct bind *entry,
@@ -201,13 +305,18 @@ static const struct yaml_node *replace_value(const struct walk *walk, const stru
     const bool expands = walk->variables->mode == VARIABLES_EXPANDED;
     struct yaml_node *copy = ARENA_NEW(walk->arena, struct yaml_node);
     *copy = *node;
-    copy->text = rewrite(walk, node->text, use);
+
+    struct expansion expansion = { .use = use };
+    copy->text = rewrite(walk, node->text, &expansion);
+    if (!use->is_public && !entry->secret)
+        hide_values(walk, entry, &expansion, copy->text);
+    mem_free(expansion.values);
 
     /* An empty default leaves a setting out, and a placeholder could conflict with another one. */
-    const bool keeps_value = expands || is_name(entry) || copy->text.n == 0;
-    if (use->error || !keeps_value) {
-        const struct str shown = rewrite(walk, node->text, /*use=*/NULL);
-        copy->text = placeholder_for(entry, shown);
+    const bool keeps_value = expands || use->is_public || copy->text.n == 0;
+    if (use->error || use->is_unset || !keeps_value) {
+        const struct str shown = rewrite(walk, node->text, /*expansion=*/NULL);
+        copy->text = placeholder_for(walk, entry, shown);
         use->is_replaced = !entry->secret && !str_eq(copy->text, shown);
     }
     if (!expands)
@@ -232,6 +341,35 @@ static bool has_named_group(struct str text, struct str name)
     return found;
 }
 
+/* The value may be a password that only looks like a variable, so it is used as it is. */
+static void warn_of_other_syntax(const struct walk *walk, const struct bind *entry,
+                                 const struct yaml_node *node)
+{
+    const struct bind_quoted quoted = bind_quote(node->text);
+    const struct config_finding warning = {
+        .kind = FINDING_UNEXPANDED_VARIABLE,
+        .line = node->line,
+        .message = arena_printf(
+            walk->arena, "%s is used literally, because a variable must have the form ${NAME}",
+            entry->secret ? "the value" : quoted.text),
+        .remedy = "use braces and a name of letters, digits and underscores; if the text is "
+                  "intended, put it into a variable",
+    };
+    add_warning(walk, warning);
+}
+
+static void warn_of_unset(const struct walk *walk, const struct variable_use *use)
+{
+    const struct config_finding warning = {
+        .kind = FINDING_NOT_CHECKED,
+        .line = use->line,
+        .message = arena_printf(walk->arena, "${%.*s} is unset, so the value was not checked",
+                                STR_ARG(use->name)),
+        .remedy = "set the variable; the server does not start without it",
+    };
+    add_warning(walk, warning);
+}
+
 static const struct yaml_node *visit_string(struct walk *walk, const struct bind *entry,
                                             const struct yaml_node *node)
 {
@@ -239,8 +377,15 @@ static const struct yaml_node *visit_string(struct walk *walk, const struct bind
     const bool expands = variables->mode == VARIABLES_EXPANDED;
     struct str rest = node->text;
     struct reference first;
-    if (variables->uses_count > USES_MAX || variables->bytes > YAML_BYTES_MAX ||
-        !next_reference(&rest, &first) || (!expands && has_named_group(node->text, first.name)))
+    if (variables->uses_count > USES_MAX || variables->bytes > YAML_BYTES_MAX)
+        return node;
+    if (!next_reference(&rest, &first)) {
+        if (expands && variables->warnings_count < BIND_ERRORS_MAX &&
+            resembles_variable(str_trim(node->text)))
+            warn_of_other_syntax(walk, entry, node);
+        return node;
+    }
+    if (!expands && has_named_group(node->text, first.name))
         return node;
 
     ARENA_RESERVE(walk->arena, variables->uses, variables->uses_capacity,
@@ -249,12 +394,14 @@ static const struct yaml_node *visit_string(struct walk *walk, const struct bind
     *use = (struct variable_use){ .source = walk->source,
                                   .line = node->line,
                                   .name = first.name,
-                                  .field = arena_str(walk->arena, str_sub(buf_view(&walk->field), 0,
-                                                                          BIND_QUOTE_MAX)) };
+                                  .field = copy_field(walk),
+                                  .is_public = is_public(walk, entry) };
     if (variables->mode != VARIABLES_LITERAL)
         node = replace_value(walk, entry, node, use);
     if (expands && (variables->uses_count > USES_MAX || variables->bytes > YAML_BYTES_MAX))
         use->error = "makes the configuration too large";
+    if (use->is_unset && !use->error)
+        warn_of_unset(walk, use);
     return node;
 }
 
@@ -354,6 +501,31 @@ const struct variable_use *config_variables_use_at(const struct config_variables
             return use;
     }
     return NULL;
+}
+
+void config_variables_allow_for_unset(const struct config_variables *variables,
+                                      struct config_finding *finding)
+{
+    if (!finding_kind_is_error(finding->kind) || finding->kind == FINDING_BLOCKS_ROLLBACK)
+        return;
+
+    for (size_t i = 0; i < variables->uses_count; i++) {
+        const struct variable_use *use = &variables->uses[i];
+        if (!use->is_unset || use->error || !str_eq(use->source->path, finding->file) ||
+            !str_starts(use->field, finding->field))
+            continue;
+
+        /* An error of the enclosing object counts only if it quotes the placeholder. */
+        struct str rest = finding->message;
+        bool is_cause = str_eq(use->field, finding->field);
+        for (struct reference quoted; !is_cause && next_reference(&rest, &quoted);)
+            is_cause = str_eq(quoted.name, use->name);
+        if (is_cause) {
+            finding->kind = FINDING_NOT_CHECKED;
+            finding->remedy = "set the variable, because further checks depend on it";
+            return;
+        }
+    }
 }
 
 /* ---- Messages ---- */

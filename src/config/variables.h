@@ -1,14 +1,16 @@
 /* Implements --config.expand-env, which replaces ${NAME} and ${NAME:-default} in the values of the
  * alerting configuration. It works on the parsed tree, so a variable cannot change the structure.
  *
- * The values are treated as secrets. The configuration that the server displays is loaded a second
- * time, with placeholders, and config_variables_hide() removes the values from messages.
+ * Values that decide the routing or muting of alerts are public. All others are treated as secrets:
+ * the configuration that the server displays is loaded a second time, with placeholders, and
+ * config_variables_hide() removes the values from messages.
  *
  * The functions do no I/O and may be called on any thread. */
 #ifndef TOCSIN_CONFIG_VARIABLES_H
 #define TOCSIN_CONFIG_VARIABLES_H
 
 #include "base/map.h"
+#include "config/finding.h"
 #include "config/sources.h"
 
 enum variables_mode {
@@ -16,8 +18,7 @@ enum variables_mode {
     VARIABLES_EXPANDED,
 
     /* A reference remains if its field accepts that text, and otherwise gives way to an arbitrary
-     * valid value. Only the names of receivers and time intervals are expanded, because other
-     * sections refer to them and the API lists them. */
+     * valid value. Only public values are expanded. */
     VARIABLES_PLACEHOLDERS,
 };
 
@@ -29,12 +30,19 @@ struct variable_use {
     struct str name;   /* Of its first variable, or of the one that `error` concerns. */
     const char *error; /* Why it was not expanded, as a predicate of the reference, or NULL. */
     bool is_replaced;  /* Its placeholder does not show the reference. */
+    bool is_public;    /* Its value is displayed. */
+    bool is_unset;     /* It has a placeholder because of allows_unset, and `name` is the cause. */
 };
 
-/* To create it, zero it and set the first two members. */
+/* To create it, zero it and set the first three members. */
 struct config_variables {
     enum variables_mode mode;
     struct str (*environment)(const char *name); /* If NULL, all variables are unset. */
+    bool allows_unset;                           /* See config_options.allows_unset_variables. */
+
+    /* The values that VARIABLES_EXPANDED did not expand, although they have no error. */
+    struct config_finding *warnings;
+    size_t warnings_count, warnings_capacity;
 
     struct variable_use *uses;
     size_t uses_count, uses_capacity;
@@ -55,7 +63,12 @@ void config_variables_apply(struct config_variables *variables, struct config_so
 const struct variable_use *config_variables_use_at(const struct config_variables *variables,
                                                    const struct bind_error *error);
 
-/* Returns the message with "<secret>" for each expanded value, and for long parts of one. The
+/* Changes an error into FINDING_NOT_CHECKED if it concerns the placeholder of an unset variable. */
+void config_variables_allow_for_unset(const struct config_variables *variables,
+                                      struct config_finding *finding);
+
+/* Returns the message with "<secret>" for each hidden value, and for long parts of one. The hosts
+ * of URLs remain, and secret fields are left to the redaction that their literal values get. The
  * result is the message itself or is allocated in the arena. */
 struct str config_variables_hide(const struct config_variables *variables, struct arena *arena,
                                  struct str message);

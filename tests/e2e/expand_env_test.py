@@ -32,14 +32,13 @@ receivers:
 HIDDEN = {
     "SMTP": "127.0.0.77:1",
     "FROM": "hidden@example.com",
-    "WAIT": "17ms",
-    "TEAM": "hiddenteam",
     "CHANNEL": "hidden\"\n    text: 'injected' # ${FROM}",
     "CHAT": "-424242",
-    "API": "http://127.0.0.77:1/hidden",
+    "API": "http://127.0.0.78:1/hidden",
     "MODE": "MarkdownV2",
 }
 ENV = HIDDEN | {"URL": "http://127.0.0.1:1/", "NULL": "null", "EMPTY": "", "TLS": "false"}
+ENV |= {"WAIT": "17ms", "TEAM": "storage"}
 
 
 def assert_hidden(text):
@@ -57,7 +56,7 @@ def test_values_are_delivered_but_not_displayed(tmp_path):
     server = Server(
         CONFIG + job,
         extra=[FLAG, f"--storage.tsdb.path={tmp_path}/tsdb"],
-        env=ENV | {"URL": sink.url},
+        env=ENV | {"URL": sink.url + "\r\n", "CHANNEL": ENV["CHANNEL"] + "\n\n"},
     )
     post_alerts(server.port, alert("A"))
     body = wait_for("the message", sink.bodies)[0]
@@ -70,6 +69,7 @@ def test_values_are_delivered_but_not_displayed(tmp_path):
     assert " from: ${FROM}" in shown and "chat_id has a placeholder for ${CHAT}" in shown
 
     url = f"--url=http://127.0.0.1:{server.port}"
+    assert ctl(tmp_path, url, "config", "routes", "test", "team=storage") == (0, "others\n")
     for text, expected in ((CONFIG, 0), (CONFIG.replace("${CHANNEL}", "${TEAM}"), 1)):
         (tmp_path / "new.yml").write_text(text)
         code, output = ctl(tmp_path, url, "config", "diff", FLAG, "new.yml")
@@ -97,10 +97,8 @@ def test_values_are_delivered_but_not_displayed(tmp_path):
     [
         ("URL", "", 13),
         ("URL", "xyzzy://a", 13),
-        ("WAIT", "5xyzzy", 6),
+        ("URL", "\n", 13),
         ("SMTP", "xyzzy", 2),
-        ("TEAM", 'a"xyzzy', 8),
-        ("RECEIVER", "xyzzy", 5),
         ("CHAT", "xyzzy", 20),
     ],
 )
@@ -111,6 +109,96 @@ def test_error_has_the_line_and_the_name_but_no_value(tmp_path, name, value, lin
         output = out + errors
         assert code == 1 and f"a.yml:{line}:" in output and "${" + name + "}" in output, output
         assert "xyzzy" not in output
+
+
+@pytest.mark.parametrize("name, line", [("WAIT", 6), ("RECEIVER", 5)])
+def test_error_in_a_route_shows_the_value(tmp_path, name, line):
+    (tmp_path / "a.yml").write_text(CONFIG)
+    code, output = ctl(tmp_path, "check", FLAG, "a.yml", **{name: "xyzzy"})
+    assert code == 1 and f"a.yml:{line}:" in output and "xyzzy" in output, output
+
+
+RECEIVER = "route: {receiver: r, group_wait: 0s}\nreceivers:\n- name: r\n"
+
+
+def test_displayed_configuration_is_valid_and_shows_muting(tmp_path):
+    text = RECEIVER + (
+        "  opsgenie_configs: [{api_key: k, responders: [{name: n, type: '${TYPE}'}]}]\n"
+        "inhibit_rules: [{equal: ['${LABEL}']}]\n"
+        "time_intervals: [{name: t, time_intervals: [{weekdays: ['${DAY}']}]}]\n"
+    )
+    server = Server(text, extra=[FLAG], env={"TYPE": "user", "LABEL": "rack", "DAY": "friday"})
+    shown = get_json(server.port, "/api/v2/status")["config"]["original"]
+    assert "- rack" in shown and "friday" in shown
+    (tmp_path / "a.yml").write_text(shown)
+    assert ctl(tmp_path, "check-config", "a.yml")[0] == 0
+
+
+def test_delivery_error_shows_only_the_host_of_a_url():
+    text = RECEIVER + (
+        "  webhook_configs: [{url: '${URL}'}]\n"
+        "  slack_configs: [{api_url: '${URL}'}]\n"
+        "  pagerduty_configs:\n"
+        "  - {routing_key: k, url: '${URL}'}\n"
+        "  - {routing_key: k, url: 'http://${HOST}/${TOKEN}'}\n"
+    )
+    host = "127.0.0.78:1"
+    env = {"URL": f"http://xyzzy0:xyzzy1@{host}/xyzzy2?k=xyzzy3", "HOST": host, "TOKEN": "xyzzy4"}
+    server = Server(text, extra=[FLAG], env=env)
+    post_alerts(server.port, alert("A"))
+
+    def failures():
+        found = get_json(server.port, "/api/v2/tocsin/integrations")["integrations"]
+        texts = [text for text in map(json.dumps, found) if "refused" in text]
+        return len(texts) == 4 and texts
+
+    for failure in wait_for("the failed attempts", failures):
+        assert host in failure and "xyzzy" not in failure, failure
+    assert "xyzzy" not in server.output()
+
+
+@pytest.mark.parametrize("form", ["$%s", "$(%s)", "${%s-b}"])
+def test_other_syntax_warns_and_is_sent_literally(tmp_path, form):
+    sink = Sink()
+    text = RECEIVER + (
+        f"  pagerduty_configs:\n  - routing_key: {form % 'xyzzy'}\n    group: {form % 'plain'}\n"
+        f"    url: {sink.url}\n"
+        "    details: {a: $5, b: $a b, c: '${{ .Status }}', d: '${ODD}', e: $, f: '$${A}'}\n"
+    )
+    (tmp_path / "a.yml").write_text(text)
+    code, output = ctl(tmp_path, "check", FLAG, "a.yml", ODD="$odd")
+    assert code == 0 and "a.yml:5:" in output and "a.yml:6:" in output, output
+
+    server = Server(text, extra=[FLAG], env={"ODD": "$odd"})
+    post_alerts(server.port, alert("A"))
+    assert wait_for("the page", sink.bodies)[0]["routing_key"] == form % "xyzzy"
+    for report in (output, server.output()):
+        assert report.count("used literally") == 2 and form % "plain" in report, report
+        assert "xyzzy" not in report
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        CONFIG,
+        CONFIG.replace(":-chat", ""),
+        CONFIG.replace("${NULL}", "'{{ add 1 ${NULL} }}'"),
+        CONFIG + "heartbeats: [{name: '${NAME}', timeout: 1m}]",
+        CONFIG.replace("others, matchers", "others, mute_time_intervals: ['${NAME}'], matchers"),
+    ],
+    ids=["values", "receiver", "template", "heartbeat", "interval"],
+)
+def test_unset_variable_is_not_checked_and_hides_no_mistake(tmp_path, text):
+    (tmp_path / "a.yml").write_text(text)
+    check = [TOCSINCTL, "check", FLAG, "a.yml"]
+    code, out, _ = run(check, cwd=tmp_path)
+    assert code == 0 and "${URL} is unset, so the value was not checked" in out, out
+    assert run([*check, "--strict"], cwd=tmp_path)[0] == 1
+    assert run([TOCSIN, FLAG, "--config.file=a.yml", "--config.check"], cwd=tmp_path)[0] == 1
+
+    for right, wrong in (("receiver: others", "receiver: othres"), ("channel: $", "chanel: $")):
+        (tmp_path / "a.yml").write_text(text.replace(right, wrong))
+        assert run(check, cwd=tmp_path)[0] == 1, wrong
 
 
 def test_commands_expand_only_with_the_flag(tmp_path):

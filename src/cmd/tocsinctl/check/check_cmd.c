@@ -498,6 +498,7 @@ static void check_config(struct check *check, struct file file)
         .report = add_finding,
         .report_arg = check,
         .variables = file.is_source ? VARIABLES_PLACEHOLDERS : VARIABLES_LITERAL,
+        .allows_unset_variables = check->ctl->flags.expand_env,
     };
     struct config *config = ctl_load_config_text(check->ctl, file.text, options, &notices, &err);
     take_notices(check, file.path, &notices);

@@ -210,7 +210,8 @@ bool config_changes_find(struct ctl *ctl, const struct config *proposed,
     for (size_t i = 0; i < outlines[PROPOSED].count; i++)
         add_file_omissions(arena, changes, outlines[PROPOSED].objects[i]);
     if (str_starts(proposed->dump, STR(CONFIG_PLACEHOLDERS_COMMENT)))
-        add_omission(arena, changes, STR("the values and defaults of environment variables"));
+        add_omission(arena, changes,
+                     STR("the hidden values and defaults of environment variables"));
     if (proposed->prometheus.present)
         add_omission(arena, changes,
                      STR("the Prometheus sections and rule files (use tocsinctl backtest)"));

@@ -151,9 +151,6 @@ struct config *ctl_load_running_config(struct ctl *ctl)
     const struct str original = js_copy(ctl->arena, js_at(status, "config"), "original");
     const struct str extensions = js_copy(ctl->arena, js_at(status, "config"), "extensions");
     json_decref(status);
-    if (str_starts(original, STR(CONFIG_PLACEHOLDERS_COMMENT)))
-        ctl_warn(ctl, STR("the server hides the values of environment variables, so this result "
-                          "uses placeholders for them"));
     return ctl_load_config_dump(ctl, original, extensions);
 }
 
