@@ -6,6 +6,7 @@
 #include "server/sandbox.h"
 
 #include "base/log.h"
+#include "config/secret_paths.h"
 #include "discovery/discovery_config.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
@@ -13,7 +14,6 @@
 #include "io/sandbox/sandbox.h"
 #include "longterm/objstore/objstore_config.h"
 #include "server/prometheus/shipper.h"
-#include "server/runtime/secret_files.h"
 
 #include <limits.h>
 #include <stdlib.h>
@@ -60,7 +60,7 @@ static void add_secret(void *paths, struct str field, struct str path)
 static void allow_files(struct allowed_files *allowed, const struct config *config)
 {
     add_logs(&allowed->paths[BROKER_APPEND], config);
-    secret_files_list(config, add_secret, &allowed->paths[BROKER_READ]);
+    config_secret_paths_visit(config, add_secret, &allowed->paths[BROKER_READ]);
 }
 
 /* Adds the credentials and CA certificates that a sender finds through the environment. */

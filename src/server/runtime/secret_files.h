@@ -16,8 +16,4 @@ void secret_files_check(const struct config *config,
                         void (*report)(void *arg, struct str field, const struct err *err),
                         void *arg);
 
-/* Calls `visit` for each file that is in use, with its field and its path. */
-void secret_files_list(const struct config *config,
-                       void (*visit)(void *arg, struct str field, struct str path), void *arg);
-
 #endif
