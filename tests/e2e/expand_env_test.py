@@ -232,3 +232,22 @@ def test_expansion_is_limited_to_the_size_of_a_file(tmp_path, count, code):
     text = "route: {receiver: r}\nreceivers: [{name: r, labels: {a: '%s'}}]" % ("${BIG}" * count)
     (tmp_path / "a.yml").write_text(text)
     assert ctl(tmp_path, "check-config", "a.yml", FLAG, BIG="x" * 100_000)[0] == code
+
+
+def test_check_takes_the_settings_of_the_server(tmp_path):
+    (tmp_path / "a.yml").write_text(
+        CONFIG + "  webhook_configs: [{url_file: absent}, {url_file: r.yml}]\nrule_files: [r.yml]"
+    )
+    rule = "{alert: A, expr: 'limitk(1, up)'}"
+    (tmp_path / "r.yml").write_text("groups: [{name: g, rules: [%s]}]" % rule)
+    env = {
+        "TOCSIN_CONFIG_EXPAND_ENV": "true",
+        "TOCSIN_ENABLE_FEATURE": "exemplar-storage, promql-experimental-functions",
+    }
+    code, output = ctl(tmp_path, "check", "--strict", "a.yml", **env)
+    assert code == 0 and output.count("is absent and was not checked") == 1, output
+    for flag, finding in (
+        ("--no-config.expand-env", "[invalid-file]"),
+        ("--enable-feature=exemplar-storage", "[invalid-rule]"),
+    ):
+        assert finding in ctl(tmp_path, "check", flag, "a.yml", **env)[1]

@@ -72,7 +72,7 @@
 extern const struct command alert_watch_command, alert_history_command, alert_top_command,
     alert_why_command, alert_command, cluster_watch_command;
 /* check/ */
-extern const struct command check_command;
+extern const struct command check_command, check_files_command;
 /* compat/ */
 extern const struct command amtool_check_config_command, check_config_command,
     check_web_config_command, check_healthy_command, check_ready_command, check_rules_command,

@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "base/minmax.h"
+#include "base/num.h"
 #include "base/utf8.h"
 #include "base/version.h"
 #include "base/yaml/doc.h"
@@ -361,10 +362,32 @@ static bool read_promql_feature(struct ctl *ctl, struct str name)
     return ctl->persona == CTL_PROMTOOL;
 }
 
+/* Takes the flags that decide how the server reads its files from the server's variables, unless
+ * the command line has them. */
+static bool read_server_variables(struct ctl *ctl)
+{
+    const char *features = getenv("TOCSIN_ENABLE_FEATURE");
+    if (features && !command_line_given(ctl->line, STR("enable-feature"))) {
+        struct str *list = ARENA_NEW(ctl->arena, struct str);
+        *list = str_c(features);
+        ctl->flags.enable_features = (struct str_list){ list, 1 };
+    }
+
+    const char *expands = getenv("TOCSIN_CONFIG_EXPAND_ENV");
+    if (!expands || command_line_given(ctl->line, STR("config.expand-env")))
+        return true;
+    return num_parse_bool(str_c(expands), &ctl->flags.expand_env) ||
+           err_set(&ctl->err, ERR_INVALID, "TOCSIN_CONFIG_EXPAND_ENV must be true or false");
+}
+
 /* Applies --enable-feature. Alertmanager features that affect only the server are accepted and
- * ignored. */
+ * ignored. `check` takes the settings of any server, so it ignores all other names. */
 static bool read_features(struct ctl *ctl)
 {
+    const bool is_check = command_line_leaf(ctl->line) == &check_files_command;
+    if (is_check && !read_server_variables(ctl))
+        return false;
+
     static const struct str server_only[] = {
         STR_INIT("alert-names-in-metrics"), STR_INIT("receiver-name-in-metrics"),
         STR_INIT("group-key-in-metrics"),   STR_INIT("auto-gomemlimit"),
@@ -374,12 +397,14 @@ static bool read_features(struct ctl *ctl)
     for (size_t i = 0; i < ctl->flags.enable_features.n; i++) {
         struct str rest = ctl->flags.enable_features.v[i], name;
         while (rest.n && str_split(&rest, ',', &name)) {
+            if (is_check)
+                name = str_trim(name);
             if (str_eq(name, STR("classic-mode")))
                 classic = true;
             else if (str_eq(name, STR("utf8-strict-mode")))
                 utf8 = true;
             else if (!str_among(server_only, ARRAY_LEN(server_only), name) &&
-                     !read_promql_feature(ctl, name))
+                     !read_promql_feature(ctl, name) && !is_check)
                 return err_set(&ctl->err, ERR_INVALID,
                                "error parsing the feature flag list: unknown option '%.*s' for "
                                "--enable-feature",

@@ -15,6 +15,7 @@
 #include "config/check.h"
 #include "config/extensions.h"
 #include "config/lint.h"
+#include "config/secret_paths.h"
 #include "io/http/web_config.h"
 #include "io/net/web_tls.h"
 #include "io/os/env.h"
@@ -107,6 +108,9 @@ struct check {
     struct map read_paths, seen_files, seen_findings;
     struct map related_paths;    /* The whole files in which something was recognized. */
     struct map referenced_paths; /* The files that a valid configuration refers to. */
+
+    /* These are no findings, so that a strict check passes in CI, which has no secrets. */
+    struct map absent_secrets;
 };
 
 /* ---- Collecting ---- */
@@ -479,6 +483,23 @@ static void mount_references(struct check *check, const struct file *config,
     }
 }
 
+struct secret_search {
+    struct check *check;
+    const struct config *config;
+};
+
+static void note_absent_secret(void *arg, struct str field, struct str path)
+{
+    const struct secret_search *search = arg;
+    struct check *check = search->check;
+    struct arena *arena = check->ctl->arena;
+    (void)field;
+    if (fs_exists(&check->paths.fs, path))
+        return;
+    const struct str shown = config_variables_hide(&search->config->variables, arena, path);
+    map_put(&check->absent_secrets, arena_str(arena, shown), check);
+}
+
 static void check_config(struct check *check, struct file file)
 {
     struct yaml_doc doc;
@@ -505,6 +526,8 @@ static void check_config(struct check *check, struct file file)
 
     if (config && extend(check, config, file.path)) {
         config_check_files(config, &check->options);
+        config_secret_paths_visit(config, note_absent_secret,
+                                  &(struct secret_search){ check, config });
         run_route_tests(check, config, file.path);
     }
     check->paths.mounts_count = 0;
@@ -725,6 +748,9 @@ static void print_text(const struct check *check)
     buf_c(out, ".\n");
     if (check->has_directory && !check->has_alerting_config)
         buf_c(out, "No Alertmanager configuration was checked.\n");
+    for (size_t cursor = 0; map_next(&check->absent_secrets, &cursor);)
+        buf_printf(out, "The secret file %.*s is absent and was not checked.\n",
+                   STR_ARG(map_key_at(&check->absent_secrets, cursor)));
 
     size_t unrelated = 0;
     for (size_t i = 0; i < check->local.n; i++)
@@ -766,6 +792,11 @@ static void print_json(const struct check *check)
         jw_kv(&writer, STR("path"), check->local.v[i].path);
         jw_object_end(&writer);
     }
+    jw_array_end(&writer);
+
+    jw_key_array(&writer, STR("absentSecretFiles"));
+    for (size_t cursor = 0; map_next(&check->absent_secrets, &cursor);)
+        jw_str(&writer, map_key_at(&check->absent_secrets, cursor));
     jw_array_end(&writer);
 
     jw_key_array(&writer, STR("findings"));
@@ -853,6 +884,7 @@ static int check_finish(struct check *check)
     else
         print_text(check);
 
+    map_deinit(&check->absent_secrets);
     map_deinit(&check->read_paths);
     map_deinit(&check->seen_files);
     map_deinit(&check->seen_findings);
@@ -891,7 +923,7 @@ static int run_check_files(struct ctl *ctl)
     return check_finish(&check);
 }
 
-static const struct command check_files_command = {
+const struct command check_files_command = {
     .name = "files",
     .run = run_check_files,
     .is_default = true,
