@@ -90,6 +90,7 @@ nav:
     - developers/internals/alert-status.md
     - developers/internals/missing-data.md
     - developers/internals/sample-copy.md
+    - developers/internals/restart-staleness.md
     - developers/internals/outcomes.md
     - developers/internals/shadow.md
     - developers/internals/extensions.md

@@ -17,6 +17,7 @@ struct consumer {
     struct discovery_consumer spec; /* The configuration's owner is retained. */
     struct provider **providers;
     size_t providers_count;
+    bool lacks_provider; /* One of its configurations cannot run. */
     const struct target_group **statics;
     size_t statics_count;
     bool update_pending;    /* The consumer has not yet received the latest changes. */
@@ -101,11 +102,13 @@ static void subscribe(struct manager *manager, struct consumer *consumer, double
     mem_free(consumer->providers);
     consumer->providers = mem_alloc_array(n, sizeof(struct provider *));
     consumer->providers_count = 0;
+    consumer->lacks_provider = false;
 
     for (struct discovery_walk walk = { 0 };
          discovery_configs_next(consumer->spec.configs, &walk);) {
         if (!can_run(&walk, consumer->spec.name)) {
             ++*failed;
+            consumer->lacks_provider = true;
             continue;
         }
 
@@ -271,7 +274,13 @@ void manager_provider_updated(struct manager *manager, struct provider *provider
         provider->has_result = provider->has_result || !provider->mechanism->partial;
     }
 
-    for (size_t i = 0; provider->mechanism->changed && i < manager->consumers_count; i++) {
+    /* Consumers also learn of a first complete result that has changed no group. */
+    const bool completes = !provider->is_complete && provider->mechanism->received &&
+                           provider->has_result && !provider->mechanism->lacks_source;
+    provider->is_complete |= completes;
+    const bool has_update = provider->mechanism->changed || completes;
+
+    for (size_t i = 0; has_update && i < manager->consumers_count; i++) {
         struct consumer *consumer = manager->consumers[i];
         if (!has_provider(consumer, provider))
             continue;
@@ -309,7 +318,10 @@ static const struct target_set *build_target_set(const struct consumer *consumer
              (group = map_next(&consumer->providers[i]->mechanism->groups, &k)) != NULL;)
             groups[count++] = group;
 
-    const struct target_set *set = target_set_new(groups, n);
+    struct target_set *set = target_set_new(groups, n);
+    set->is_complete = !consumer->lacks_provider;
+    for (size_t i = 0; i < consumer->providers_count; i++)
+        set->is_complete &= consumer->providers[i]->is_complete;
     mem_free(groups);
     return set;
 }

@@ -22,9 +22,10 @@ struct provider {
 
     /* The retained consumer whose configuration the provider uses. */
     struct discovery_consumer owner;
-    bool wanted;     /* At least one consumer uses the provider. */
-    bool started;    /* Set by the I/O driver. */
-    bool has_result; /* The provider has reported a complete result, possibly an empty one. */
+    bool wanted;      /* At least one consumer uses the provider. */
+    bool started;     /* Set by the I/O driver. */
+    bool has_result;  /* The provider has reported a complete result, possibly an empty one. */
+    bool is_complete; /* One such result had all its sources. */
     struct provider *next;
     void *driver; /* Private to the I/O driver. */
 };

@@ -158,6 +158,10 @@ struct mechanism {
     bool received; /* Data was received, whether or not the groups changed. */
     bool partial;  /* The first result is still incomplete. */
 
+    /* The result lacks one of the configured files, names or namespaces. Unlike `partial`, this
+     * may last, so it delays no update. */
+    bool lacks_source;
+
     /* The other mechanisms that have effects from the current event; see mechanism_affect(). */
     struct mechanism *affected, *next_affected;
     bool is_affected; /* This mechanism is in the `affected` list of another one. */

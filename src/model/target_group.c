@@ -141,12 +141,13 @@ static int by_source(const void *a, const void *b)
                    (*(const struct target_group *const *)b)->source);
 }
 
-const struct target_set *target_set_new(const struct target_group *const *groups, size_t count)
+struct target_set *target_set_new(const struct target_group *const *groups, size_t count)
 {
     struct target_set *set = mem_alloc(sizeof *set + count * sizeof set->groups[0]);
     for (size_t i = 0; i < count; i++)
         set->groups[i] = target_group_retain(groups[i]);
     mem_sort(set->groups, count, sizeof set->groups[0], by_source);
+    set->is_complete = false;
     set->groups_count = count;
     refcount_init(&set->refs);
     return set;

@@ -34,12 +34,13 @@ bool target_group_eq(const struct target_group *a, const struct target_group *b)
 
 struct target_set {
     struct refcount refs;
+    bool is_complete; /* All sources have answered, so a target that is absent does not exist. */
     size_t groups_count;
     const struct target_group *groups[]; /* Sorted by source. */
 };
 
-/* Creates a set that retains the groups. The caller owns one reference. */
-const struct target_set *target_set_new(const struct target_group *const *groups, size_t count);
+/* Creates an incomplete set that retains the groups. The caller owns one reference. */
+struct target_set *target_set_new(const struct target_group *const *groups, size_t count);
 const struct target_set *target_set_retain(const struct target_set *set);
 
 /* Drops a reference. set may be NULL. */

@@ -37,7 +37,6 @@
 #include "model/sample.h"
 #include "scrape/append_int.h"
 #include "scrape/content_type_int.h"
-#include "scrape/restart_staleness_int.h"
 #include "scrape/schedule_int.h"
 #include "scrape/series_int.h"
 
@@ -140,8 +139,7 @@ struct scrape {
     struct scrape_job *job, *next_job; /* next_job takes effect after the current scrape (L2). */
     enum stage stage;
     bool stopping;
-    bool mark_stale;      /* Stopping writes staleness markers. */
-    bool restart_checked; /* restart_staleness_mark() has run. */
+    bool mark_stale; /* Stopping writes staleness markers. */
     struct schedule schedule;
     struct loop_timer timer;
     struct scrape_cache cache;
@@ -475,12 +473,8 @@ static void finish_scrape(struct scrape *scrape, const struct scrape_append_coun
     ASSERT(scrape->stage == READING);
     if (scrape->run.appender) {
         report_outcome(scrape, counts);
-        const bool committed = commit_batch(scrape);
-        if (committed && !scrape->restart_checked && shard->scraper->options.replica_since) {
-            scrape->restart_checked = true;
-            restart_staleness_mark(shard->scraper->options.storage, &scrape->rules,
-                                   shard->scraper->options.replica_since, scrape->run.timestamp);
-        }
+        if (commit_batch(scrape))
+            scrape->target->stored_at = scrape->run.timestamp;
     } else {
         target_report(scrape->target, scrape->run.started_wall,
                       stopwatch_seconds(scrape->run.watch), counts->series_limit_dropped,

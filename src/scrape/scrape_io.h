@@ -31,10 +31,6 @@ struct scraper_options {
     /* The seed for scrape offsets within the interval. It differs between replicas. */
     uint64_t offset_seed;
 
-    /* When this replica started. Series that disappeared earlier get staleness markers. 0 disables
-     * that. */
-    wall_ms replica_since;
-
     /* Called on a scraper thread when fetching a response fails, for scrape_failure_log_file. May
      * be NULL. */
     void (*failed)(void *arg, const struct scrape_config *job, const struct target *target,

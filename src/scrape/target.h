@@ -31,6 +31,8 @@ struct target {
     bool native_histograms, always_classic_histograms, classic_to_nhcb;
     struct arena memory; /* Owns the labels and the URL. */
 
+    _Atomic wall_ms stored_at; /* The timestamp of the last scrape that was committed, or 0. */
+
     struct mutex lock; /* Protects the fields below. */
     enum target_health health;
     struct str last_error; /* Heap-allocated. Empty if the last scrape succeeded. */

@@ -447,6 +447,10 @@ static void publish_synced(struct kubernetes *kubernetes)
         scope->published = true;
         kubernetes->mechanism.received = true;
     }
+
+    kubernetes->mechanism.lacks_source = false;
+    for (size_t i = 0; i < kubernetes->scopes_count; i++)
+        kubernetes->mechanism.lacks_source |= !kubernetes->scopes[i].published;
 }
 
 static void on_watch_synced(struct k8s_watch *watch)

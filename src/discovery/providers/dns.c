@@ -95,6 +95,7 @@ static void handle_response(struct refresh *refresh, struct str name,
         return;
 
     refresh_put_unchanged(refresh, name);
+    refresh->mechanism->lacks_source = true;
     counter_add_shared(&refresh->mechanism->env->stats->dns_lookup_failures, 1);
     log_error("Error refreshing DNS targets", LOG_ERR(&err), LOG_CSTR("discovery", "dns"),
               LOG_STR("config", refresh->mechanism->consumer));
@@ -106,6 +107,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
     (void)err;
     const struct dns_config *config = refresh->config;
     if (refresh->round > 0) {
+        refresh->mechanism->lacks_source = false;
         for (size_t i = 0; i < config->names.n; i++)
             handle_response(refresh, config->names.v[i], &refresh->completed[i]->response);
         return REFRESH_DONE;

@@ -171,10 +171,14 @@ static void list_files(struct mechanism *mechanism, struct arena *arena, struct 
         struct str pattern = str_contains(config->files.v[i], STR("*"))
                                  ? http_path_clean(arena, config->files.v[i])
                                  : config->files.v[i];
+        const size_t bytes_before = names->n;
         if (!glob_list(mechanism->env->fs, pattern, names, &err))
             log_error("Failed to expand file_sd file pattern", LOG_STR("glob", config->files.v[i]),
                       LOG_ERR(&err), LOG_CSTR("discovery", "file"),
                       LOG_STR("config", mechanism->consumer));
+
+        /* The program that writes the files may not have started yet. */
+        mechanism->lacks_source |= names->n == bytes_before;
     }
 }
 
@@ -185,6 +189,7 @@ static void scan_files(struct file_sd *provider)
     struct arena arena;
     struct buf names = { 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
+    provider->mechanism.lacks_source = false;
     list_files(&provider->mechanism, &arena, &names);
 
     size_t n = 0, capacity = 0;
@@ -198,8 +203,10 @@ static void scan_files(struct file_sd *provider)
     while (n < capacity && str_split(&rest, '\0', &path)) {
         size_t groups = 0;
         /* An unreadable file keeps its previous group count, so drop_old() keeps its targets. */
-        if (!read_file(&provider->mechanism, path, &groups))
+        if (!read_file(&provider->mechanism, path, &groups)) {
             groups = groups_of(provider->known, provider->known_count, path);
+            provider->mechanism.lacks_source = true;
+        }
         current[n++] = (struct known_file){ arena_str(&arena, path), groups };
     }
     buf_deinit(&names);

@@ -22,6 +22,7 @@
 #include "server/prometheus/sample_copy.h"
 #include "server/prometheus/scrape_manager.h"
 #include "server/prometheus/shipper.h"
+#include "server/prometheus/staleness_service.h"
 #include "server/prometheus/store_api.h"
 #include "server/runtime/flag_list.h"
 #include "server/services/alert_delivery.h"
@@ -85,7 +86,8 @@ struct prometheus {
     struct remote_reader *remote_reader;
     struct ha_service *ha_tracker;
     struct shipper_service *shipper;
-    struct sample_copy *copy; /* NULL if samples are not copied between replicas. */
+    struct sample_copy *copy;            /* NULL if samples are not copied between replicas. */
+    struct staleness_service *staleness; /* NULL where a restart is treated as in Prometheus. */
     struct store_api store_api;
     struct query_watchdog *watchdog;
     struct backtest_service *backtests;
@@ -536,6 +538,13 @@ static bool start_queries(struct prometheus *prom, struct err *err)
 
 /* ---- rules ---- */
 
+/* Returns true if pending alerts keep their time across a restart, and series that ended around it
+ * get staleness markers. The first would cause false notifications without the second. */
+static bool hides_restarts(const struct prometheus *prom)
+{
+    return (prom->process->is_combined || prom->copy) && !prom->process->options->agent.enabled;
+}
+
 static bool open_api_rules(struct prometheus *prom, struct err *err)
 {
     if (prom->process->options->rules.ruler_path.n == 0 || prom->process->options->agent.enabled)
@@ -598,7 +607,7 @@ static bool start_rules(struct prometheus *prom, struct err *err)
         .resend_ms = flags->rules.resend_delay_ms,
         .outage_tolerance_ms = flags->rules.for_outage_tolerance_ms,
         .grace_ms = flags->rules.for_grace_period_ms,
-        .short_restart_ms = process->is_combined ? SHORT_RESTART_MS : 0,
+        .short_restart_ms = hides_restarts(prom) ? SHORT_RESTART_MS : 0,
         .missing_data_grace_ms = flags->rules.missing_data_grace_ms,
         .query_timeout_ms = flags->query.timeout_ms,
         .lookback_ms = flags->query.lookback_delta_ms,
@@ -660,7 +669,9 @@ static bool start_scraping(struct prometheus *prom, struct err *err)
         return false;
     remote_write_set_scrape_pools(prom->remote_write, scrape_manager_pools(prom->scrape_manager));
     describe_targets(prom);
-    return true;
+    return !hides_restarts(prom) ||
+           staleness_service_start(prom->process, tsdb_storage(prom->db), prom->api.targets.pools,
+                                   &prom->staleness, err);
 }
 
 static bool start_remote_write(struct prometheus *prom, struct err *err)
@@ -893,6 +904,7 @@ void prometheus_stop(struct prometheus *prom)
 
     if (prom->remote_write)
         remote_write_set_scrape_pools(prom->remote_write, NULL);
+    staleness_service_stop(prom->staleness);
     scrape_manager_stop(prom->scrape_manager);
     remote_write_stop(prom->remote_write);
     discovery_stats_free(prom->discovery);

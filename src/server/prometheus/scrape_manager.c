@@ -239,9 +239,6 @@ bool scrape_manager_start(const struct process *process, struct storage *storage
         .offset_seed = str_hash(process->hostname, 0),
         .failed = log_scrape_failure,
         .arg = manager,
-        /* A replica marks the series that disappeared before it started as stale. 0 disables
-         * that. */
-        .replica_since = flags->cluster.peers.n && !flags->agent.enabled ? clock_wall_ms() : 0,
     };
     const struct discovery_options discovery = {
         .loop = manager->loop,

@@ -1,7 +1,8 @@
-/* Tests which series get a staleness marker after a replica's first scrape of a target. */
-#include "scrape/restart_staleness_int.h"
+/* Tests which series get a staleness marker after a restart, and when. */
+#include "scrape/restart_staleness.h"
 
 #include "model/storage/memory.h"
+#include "model/storage/newest.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -11,8 +12,10 @@
 #include <cmocka.h>
 
 enum { NOW = 1000000, STARTED = NOW - 1000, LAST = NOW - 20000 };
-#define OWN ",instance=i,job=j,zone=a"
-#define UP  "__name__=up" OWN
+enum { INTERVAL_MS = 15000, TIMEOUT_MS = 10000, LOOKBACK_MS = 300000 };
+#define TARGET "instance=i,job=j,zone=a"
+#define OWN    "," TARGET
+#define UP     "__name__=up" OWN
 
 enum kind { FLOAT, STALE, HISTOGRAM };
 struct row {
@@ -33,53 +36,153 @@ static struct labels labels_of(struct arena *a, const char *text)
     return labels_normalize(v, n);
 }
 
-static bool is_marked(struct storage *st, struct arena *a, struct labels ls)
+/* One server, across its restarts. */
+struct fixture {
+    struct arena arena;
+    struct storage *storage;
+    struct scrape_stats stats;
+    struct scrape_pools *pools;
+    struct target *started; /* The target that was started last. */
+    struct restart_staleness *staleness;
+    struct scrape_config jobs[2]; /* They are named j and k. */
+    struct buf list;              /* The targets of the previous process. */
+};
+
+static void on_start(void *arg, struct target *target, struct scrape_job *job)
 {
-    struct err err = { 0 };
-    struct matcher name = { .op = MATCH_EQ, .name = ls.v[0].name, .value = ls.v[0].value };
-    struct columns c = { 0 };
-    struct querier *q;
-    struct series_set *set;
-    assert_true(storage_querier(st, a, NOW, NOW, &q, &err));
-    assert_true(querier_select(q, &(struct matchers){ &name, 1 }, NULL, &set, &err));
-    for (struct series *s; series_set_next(set, &s, &err) && s;)
-        assert_true(!labels_eq(s->labels, ls) || series_read(s, NOW, NOW, &c, &err));
-    bool marked = c.n && is_stale_nan(c.v[0]);
-    columns_deinit(&c);
-    querier_close(q);
-    return marked;
+    (void)job;
+    ((struct fixture *)arg)->started = target;
 }
 
-/* Stores one sample per row and runs restart_staleness_mark() at NOW for the target with the labels
- * OWN. Exactly the rows with `ends` must then have a staleness marker. */
-static void check(bool honor_labels, const struct row *rows)
+static void on_stop(void *arg, struct target *target, bool mark_stale)
+{
+    (void)arg, (void)target, (void)mark_stale;
+}
+
+/* Replaces the process by one that has discovered nothing yet. */
+static void restart(struct fixture *f)
+{
+    scrape_pools_free(f->pools);
+    f->pools = scrape_pools_new(&(struct scrape_pools_options){
+        .stats = &f->stats, .arg = f, .start = on_start, .stop = on_stop });
+    struct scrape_job *jobs[] = { scrape_job_new(&f->jobs[0], NULL, NULL),
+                                  scrape_job_new(&f->jobs[1], NULL, NULL) };
+    scrape_pools_apply(f->pools, jobs, ARRAY_LEN(jobs));
+
+    restart_staleness_free(f->staleness);
+    f->staleness = restart_staleness_new(f->storage, STARTED, LOOKBACK_MS);
+    restart_staleness_add_targets(f->staleness, buf_view(&f->list));
+}
+
+enum result { PARTIAL, COMPLETE };
+
+/* Gives a job one target with these labels, or none for NULL, and returns that target. */
+static struct target *discover(struct fixture *f, const char *job, enum result result,
+                               const char *labels)
+{
+    struct labels address = labels_of(&f->arena, "__address__=host:1");
+    const struct target_group *group = target_group_new(
+        &(struct target_group){ .source = STR("0"),
+                                .labels = labels_of(&f->arena, labels ? labels : "a=b"),
+                                .targets = &address,
+                                .targets_count = labels ? 1 : 0 });
+    struct target_set *set = target_set_new(&group, 1);
+    set->is_complete = result == COMPLETE;
+    scrape_pools_update(f->pools, str_c(job), set);
+    target_set_release(set);
+    target_group_release(group);
+    return f->started;
+}
+
+static enum scrape_progress step(struct fixture *f, wall_ms now)
+{
+    return restart_staleness_step(f->staleness, f->pools, now);
+}
+
+/* Runs a first process, in which the given job lists TARGET. */
+static void begin(struct fixture *f, const char *job)
+{
+    *f = (struct fixture){ .storage = memory_storage_new() };
+    arena_init(&f->arena, ARENA_NO_LIMIT);
+    metric_stats_init(scrape_metrics, scrape_metrics_count, &f->stats);
+    for (size_t i = 0; i < ARRAY_LEN(f->jobs); i++)
+        f->jobs[i] = (struct scrape_config){ .job_name = str_of(&"jk"[i], 1),
+                                             .interval_ms = INTERVAL_MS,
+                                             .timeout_ms = TIMEOUT_MS,
+                                             .metrics_path = STR("/metrics"),
+                                             .scheme = STR("http") };
+    restart(f);
+    discover(f, job, COMPLETE, TARGET);
+    step(f, LAST);
+    restart_staleness_encode_targets(f->staleness, &f->list);
+}
+
+static void end(struct fixture *f)
+{
+    restart_staleness_free(f->staleness);
+    scrape_pools_free(f->pools);
+    metric_stats_deinit(scrape_metrics, scrape_metrics_count, &f->stats);
+    memory_storage_free(f->storage);
+    buf_deinit(&f->list);
+    arena_deinit(&f->arena);
+}
+
+static void store(struct fixture *f, const char *series, wall_ms time, enum kind kind)
 {
     struct err err = { 0 };
-    struct arena a;
     struct appender *batch;
-    struct storage *st = memory_storage_new();
-    arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(storage_appender(st, NULL, &batch, &err));
-    for (const struct row *r = rows; r->labels; r++) {
-        struct labels ls = labels_of(&a, r->labels);
-        series_ref ref = 0;
+    struct labels labels = labels_of(&f->arena, series);
+    series_ref ref = 0;
+    assert_true(storage_appender(f->storage, NULL, &batch, &err));
+    if (kind == HISTOGRAM)
+        assert_int_equal(APPEND_OK, append_histogram(batch, &ref, &labels, time, NULL,
+                                                     &(struct float_histogram){ 0 }));
+    else
         assert_int_equal(
-            APPEND_OK,
-            r->kind == HISTOGRAM
-                ? append_histogram(batch, &ref, &ls, r->t, NULL, &(struct float_histogram){ 0 })
-                : append_sample(batch, &ref, &ls, r->t, r->kind == STALE ? stale_nan() : 1));
-    }
+            APPEND_OK, append_sample(batch, &ref, &labels, time, kind == STALE ? stale_nan() : 1));
     assert_true(append_commit(batch, &err));
-    const struct scrape_config config = { .honor_labels = honor_labels };
-    restart_staleness_mark(
-        st, &(struct scrape_append_rules){ .config = &config, .target = labels_of(&a, &OWN[1]) },
-        STARTED, NOW);
-    for (const struct row *r = rows; r->labels; r++) {
-        if (is_marked(st, &a, labels_of(&a, r->labels)) != r->ends)
-            fail_msg("%s: %s", r->labels, r->ends ? "not marked" : "marked");
-    }
-    memory_storage_free(st);
-    arena_deinit(&a);
+}
+
+/* Runs a step, and returns the time of the marker that ends the series after the start, or 0. */
+static wall_ms marker_after_step(struct fixture *f, wall_ms now, const char *text)
+{
+    step(f, now);
+
+    struct err err = { 0 };
+    const struct labels labels = labels_of(&f->arena, text);
+    struct matcher name = { .op = MATCH_EQ, .name = labels.v[0].name, .value = labels.v[0].value };
+    struct columns samples = { 0 };
+    struct querier *querier;
+    struct series_set *set;
+    assert_true(storage_querier(f->storage, &f->arena, STARTED, 2 * NOW, &querier, &err));
+    assert_true(querier_select(querier, &(struct matchers){ &name, 1 }, NULL, &set, &err));
+    for (struct series *series; series_set_next(set, &series, &err) && series;)
+        if (labels_eq(series->labels, labels))
+            assert_true(series_read(series, STARTED, 2 * NOW, &samples, &err));
+
+    const struct newest_samples newest = columns_newest(&samples);
+    columns_deinit(&samples);
+    querier_close(querier);
+    return newest.is_live ? 0 : newest.last_at;
+}
+
+/* Stores one sample per row, restarts, and scrapes TARGET at NOW. Exactly the rows with `ends` must
+ * then have a staleness marker. */
+static void check(bool honor_labels, const struct row *rows)
+{
+    struct fixture f;
+    begin(&f, "j");
+    for (const struct row *row = rows; row->labels; row++)
+        store(&f, row->labels, row->t, row->kind);
+    f.jobs[0].honor_labels = honor_labels;
+    restart(&f);
+    store(&f, UP, NOW, FLOAT);
+    discover(&f, "j", COMPLETE, TARGET)->stored_at = NOW;
+
+    for (const struct row *row = rows; row->labels; row++)
+        if (marker_after_step(&f, NOW, row->labels) != (row->ends ? NOW : 0))
+            fail_msg("%s: %s", row->labels, row->ends ? "not marked" : "marked");
+    end(&f);
 }
 #define ROW(text, ...)    { .labels = text, .t = __VA_ARGS__ }
 #define CHECK(honor, ...) check(honor, (const struct row[]){ __VA_ARGS__, { 0 } })
@@ -90,7 +193,7 @@ static void check(bool honor_labels, const struct row *rows)
 static void restart_marks_only_series_missing_since_last_scrape_stale(void **state)
 {
     (void)state;
-    CHECK(/*honor_labels=*/false, ROW(UP, LAST - 1000), ROW(UP, LAST), ROW(UP, NOW),
+    CHECK(/*honor_labels=*/false, ROW(UP, LAST - 1000), ROW(UP, LAST),
           ROW("__name__=gone,k=1" OWN, LAST, .ends = true),
           ROW("__name__=histogram" OWN, LAST, .ends = true, .kind = HISTOGRAM),
           ROW("__name__=stays" OWN, LAST), ROW("__name__=stays" OWN, NOW),
@@ -105,7 +208,7 @@ static void restart_marks_only_series_missing_since_last_scrape_stale(void **sta
 static void restart_staleness_with_honor_labels_uses_job_and_instance(void **state)
 {
     (void)state;
-    CHECK(/*honor_labels=*/true, ROW(UP, LAST), ROW(UP, NOW),
+    CHECK(/*honor_labels=*/true, ROW(UP, LAST),
           ROW("__name__=m,instance=i,job=j,zone=b", LAST, .ends = true),
           ROW("__name__=m,instance=other,job=j,zone=a", LAST),
           ROW("__name__=m,instance=i,job=other,zone=a", LAST));
@@ -116,7 +219,7 @@ static void restart_staleness_needs_a_scrape_in_last_five_minutes(void **state)
     (void)state;
 
     /* Series m is marked (.ends) only if `up` has a sample from before the process started. */
-    CHECK(/*honor_labels=*/false, ROW(UP, NOW), ROW("__name__=m" OWN, LAST));
+    CHECK(/*honor_labels=*/false, ROW("__name__=m" OWN, LAST));
     CHECK(/*honor_labels=*/false, ROW(UP, STARTED), ROW("__name__=m" OWN, STARTED));
     CHECK(/*honor_labels=*/false, ROW(UP, STARTED - 1),
           ROW("__name__=m" OWN, STARTED - 1, .ends = true));
@@ -138,9 +241,188 @@ static void restart_does_not_mark_series_of_similar_target_stale(void **state)
           ROW("__name__=m,k=1" OWN, LAST + 1), ROW("__name__=m" OWN, LAST, .ends = true));
 }
 
+static void series_that_coincides_with_one_scrape_stays(void **state)
+{
+    (void)state;
+    CHECK(/*honor_labels=*/false, ROW(UP, LAST - 1000), ROW(UP, LAST),
+          ROW("__name__=pushed" OWN, LAST - 700), ROW("__name__=pushed" OWN, LAST));
+}
+
+static void listed_target_stays_until_it_is_scraped(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    store(&f, UP, LAST, FLOAT);
+    restart(&f);
+    discover(&f, "j", COMPLETE, TARGET);
+    discover(&f, "k", COMPLETE, NULL);
+    assert_int_equal(marker_after_step(&f, NOW, UP), 0);
+    assert_int_equal(marker_after_step(&f, NOW + 60000, UP), 0);
+    end(&f);
+}
+
+/* Job k never answers, but cannot list the target. */
+static void gone_target_ends_when_its_discovery_is_complete(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    store(&f, UP, LAST, FLOAT);
+    restart(&f);
+    assert_int_equal(marker_after_step(&f, NOW, UP), 0);
+    discover(&f, "j", PARTIAL, NULL);
+    assert_int_equal(marker_after_step(&f, NOW + 180000, UP), 0);
+    discover(&f, "j", COMPLETE, NULL);
+    assert_int_equal(marker_after_step(&f, NOW + 180001, UP), NOW + 180001);
+    end(&f);
+}
+
+static void gone_target_waits_for_job_that_relabels_job(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    store(&f, UP, LAST, FLOAT);
+    struct relabel_rule rule = { .target_label = STR("job") };
+    f.jobs[1].relabel = &rule;
+    f.jobs[1].relabel_count = 1;
+    restart(&f);
+    discover(&f, "j", COMPLETE, NULL);
+    assert_int_equal(marker_after_step(&f, NOW, UP), 0);
+    discover(&f, "k", COMPLETE, NULL);
+    assert_int_equal(marker_after_step(&f, NOW, UP), NOW);
+    end(&f);
+}
+
+/* Such an `up` series was pushed or federated. */
+static void target_that_was_never_listed_stays(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    store(&f, UP, LAST, FLOAT);
+    buf_reset(&f.list);
+    restart(&f);
+    discover(&f, "j", COMPLETE, NULL);
+    discover(&f, "k", COMPLETE, NULL);
+    assert_int_equal(marker_after_step(&f, NOW, UP), 0);
+    end(&f);
+}
+
+static void relabeled_target_ends_with_first_new_scrape(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    store(&f, UP, LAST, FLOAT);
+    restart(&f);
+    struct target *target = discover(&f, "j", COMPLETE, TARGET ",team=x");
+    assert_int_equal(marker_after_step(&f, NOW, UP), 0);
+    assert_int_equal(marker_after_step(&f, NOW + 60000, UP), 0);
+    target->stored_at = NOW + 59000;
+    assert_int_equal(marker_after_step(&f, NOW + 61000, UP), NOW + 59000);
+    end(&f);
+}
+
+static void gone_target_waits_one_scrape_for_new_instances(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    store(&f, UP, LAST, FLOAT);
+    restart(&f);
+    discover(&f, "j", COMPLETE, "instance=renamed");
+    const wall_ms due = NOW + INTERVAL_MS + TIMEOUT_MS;
+    assert_int_equal(marker_after_step(&f, NOW, UP), 0);
+    assert_int_equal(marker_after_step(&f, due, UP), 0);
+    assert_int_equal(marker_after_step(&f, due + 1, UP), due + 1);
+    end(&f);
+}
+
+static void target_of_removed_job_waits_for_all_jobs(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    store(&f, UP, LAST, FLOAT);
+    f.jobs[0].job_name = STR("renamed");
+    restart(&f);
+    discover(&f, "renamed", COMPLETE, NULL);
+    assert_int_equal(marker_after_step(&f, NOW, UP), 0);
+    discover(&f, "k", COMPLETE, NULL);
+    assert_int_equal(marker_after_step(&f, NOW, UP), NOW);
+    end(&f);
+}
+
+static void copied_series_ends_with_a_later_scrape(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    store(&f, UP, LAST, FLOAT);
+    restart(&f);
+    struct target *target = discover(&f, "j", COMPLETE, TARGET);
+    target->stored_at = NOW;
+    step(&f, NOW);
+
+    const wall_ms copied_at = NOW + 7000;
+    restart_staleness_add_scrapes(f.staleness, labels_of(&f.arena, UP), &copied_at, 1);
+    store(&f, "__name__=m" OWN, copied_at, FLOAT);
+    restart_staleness_add_targets(f.staleness, buf_view(&f.list));
+    assert_int_equal(marker_after_step(&f, NOW + 8000, "__name__=m" OWN), 0);
+    target->stored_at = NOW + INTERVAL_MS;
+    assert_int_equal(marker_after_step(&f, NOW + 16000, "__name__=m" OWN), NOW + INTERVAL_MS);
+    end(&f);
+}
+
+/* The disk is empty, and the peer's clock is ahead. */
+static void gone_target_of_peer_ends_after_its_last_sample(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    restart(&f);
+    discover(&f, "j", COMPLETE, NULL);
+    const wall_ms copied_at = NOW + 2000;
+    restart_staleness_add_scrapes(f.staleness, labels_of(&f.arena, UP), &copied_at, 1);
+    store(&f, UP, copied_at, FLOAT);
+    assert_int_equal(marker_after_step(&f, NOW, UP), 0);
+    restart_staleness_add_targets(f.staleness, buf_view(&f.list));
+    assert_int_equal(marker_after_step(&f, NOW, UP), copied_at + 1);
+    end(&f);
+}
+
+static void target_leaves_the_list_after_the_lookback_period(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    store(&f, UP, LAST, FLOAT);
+    restart(&f);
+    for (int64_t excess_ms = 0; excess_ms <= 1; excess_ms++) {
+        step(&f, LAST + LOOKBACK_MS + excess_ms);
+        buf_reset(&f.list);
+        restart_staleness_encode_targets(f.staleness, &f.list);
+        assert_int_equal(f.list.n, excess_ms ? 0 : 16);
+    }
+    end(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(target_leaves_the_list_after_the_lookback_period),
+        cmocka_unit_test(gone_target_of_peer_ends_after_its_last_sample),
+        cmocka_unit_test(copied_series_ends_with_a_later_scrape),
+        cmocka_unit_test(target_of_removed_job_waits_for_all_jobs),
+        cmocka_unit_test(gone_target_waits_one_scrape_for_new_instances),
+        cmocka_unit_test(relabeled_target_ends_with_first_new_scrape),
+        cmocka_unit_test(target_that_was_never_listed_stays),
+        cmocka_unit_test(gone_target_waits_for_job_that_relabels_job),
+        cmocka_unit_test(gone_target_ends_when_its_discovery_is_complete),
+        cmocka_unit_test(listed_target_stays_until_it_is_scraped),
+        cmocka_unit_test(series_that_coincides_with_one_scrape_stays),
         cmocka_unit_test(restart_marks_only_series_missing_since_last_scrape_stale),
         cmocka_unit_test(restart_staleness_with_honor_labels_uses_job_and_instance),
         cmocka_unit_test(restart_staleness_needs_a_scrape_in_last_five_minutes),
