@@ -351,9 +351,7 @@ static struct str generator_url(struct rule_eval *eval)
     return buf_view(&eval->scratch);
 }
 
-/* Sends the alerts that are due (A1). If the sink has a publish callback, that receives all pending
- * and firing alerts and the due resolutions (A4). The sink is called without the group's lock. */
-static void send_due_alerts(struct rule_eval *eval)
+void alerting_send(struct rule_eval *eval)
 {
     const struct rule_env *env = eval->env;
     struct rule *rule = eval->rule;
@@ -517,7 +515,7 @@ bool alerting_evaluate(struct rule_eval *eval, const struct rule_elements *eleme
         return err_set(err, ERR_LIMIT, "exceeded limit of %zu with %zu alerts", limit, active);
     }
 
-    send_due_alerts(eval);
+    alerting_send(eval);
     eval->alerts_sent = true;
     return write_alerts(eval, err);
 }

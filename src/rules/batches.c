@@ -1,4 +1,5 @@
-/* Determines which rules of a group can be evaluated concurrently.
+/* Determines which rules of a group can be evaluated concurrently, and which rules must wait for
+ * one that is skipped.
  *
  * A rule depends on an earlier rule if one of its selectors can match that rule's output. The
  * output of an alerting rule includes ALERTS and ALERTS_FOR_STATE. The rules are divided into three
@@ -96,4 +97,70 @@ void rule_group_plan_batches(struct rule_group *group)
     ASSERT(placed == n);
     mem_free(dependencies.has_dependency);
     mem_free(dependencies.has_dependent);
+}
+
+/* ---- Rules that wait for their history ---- */
+
+struct output_search {
+    const struct rule *writer;
+    bool is_found;
+};
+
+/* A selector without a metric name is usually meant for scraped series, so it does not count. */
+static bool find_output(void *arg, const struct promql_node *node)
+{
+    struct output_search *search = arg;
+    if (node->kind != NODE_SELECTOR)
+        return true;
+
+    const struct matchers *matchers = &node->u.selector.matchers;
+    const struct matcher *name = matcher_of(matchers, STR("__name__"));
+    search->is_found |=
+        name && may_read_output(name, matcher_of(matchers, STR("alertname")), search->writer);
+    return true;
+}
+
+static bool reads_output(const struct rule *reader, const struct rule *writer)
+{
+    struct output_search search = { .writer = writer };
+    promql_walk(promql_root(reader->expr), find_output, &search);
+    return search.is_found;
+}
+
+/* All rules, of which the first `waiting` ones wait. */
+struct partition {
+    struct rule **rules;
+    size_t count, capacity, waiting;
+};
+
+static void move_to_waiting(struct partition *partition, size_t index)
+{
+    struct rule *rule = partition->rules[index];
+    partition->rules[index] = partition->rules[partition->waiting];
+    partition->rules[partition->waiting++] = rule;
+}
+
+void rule_groups_await_history(struct rule_group *const *groups, size_t count,
+                               const struct rule_env *env, rule_time now, wall_ms until)
+{
+    struct partition all = { 0 };
+    for (size_t i = 0; i < count; i++) {
+        for (size_t k = 0; k < groups[i]->spec.rules_count; k++) {
+            struct rule *rule = &groups[i]->rules[k];
+            MEM_RESERVE(all.rules, all.capacity, all.count + 1);
+            all.rules[all.count++] = rule;
+            if (until != INT64_MIN && rule_oldest_time(groups[i], rule, env, now) <= until)
+                move_to_waiting(&all, all.count - 1);
+        }
+    }
+
+    /* The waiting part grows during this loop, which therefore finds indirect readers too. */
+    for (size_t writer = 0; writer < all.waiting; writer++)
+        for (size_t reader = all.waiting; reader < all.count; reader++)
+            if (reads_output(all.rules[reader], all.rules[writer]))
+                move_to_waiting(&all, reader);
+
+    for (size_t i = 0; i < all.count; i++)
+        all.rules[i]->awaits_history = i < all.waiting;
+    mem_free(all.rules);
 }

@@ -226,6 +226,13 @@ struct labels rule_labels(struct rule_eval *eval, const struct labels *parts, si
     return (struct labels){ eval->labels, n };
 }
 
+struct labels rule_recorded_labels(struct rule_eval *eval, const struct rule_element *element)
+{
+    const struct label name = { STR("__name__"), eval->rule->spec.name };
+    const struct labels parts[] = { element->labels, eval->rule->spec.labels, { &name, 1 } };
+    return rule_labels(eval, parts, ARRAY_LEN(parts));
+}
+
 /* Writes the result of a recording rule. Nothing is written if it exceeds the limit or has
  * duplicate label sets. */
 static bool record_result(struct rule_eval *eval, const struct rule_elements *elements,
@@ -233,7 +240,6 @@ static bool record_result(struct rule_eval *eval, const struct rule_elements *el
 {
     const struct rule *rule = eval->rule;
     size_t limit = eval->group->spec.limit;
-    const struct label name = { STR("__name__"), rule->spec.name };
     struct rule_writer writer;
     eval->samples = elements->n;
     /* Even without a result, the series of the previous evaluation need staleness markers. */
@@ -248,9 +254,8 @@ static bool record_result(struct rule_eval *eval, const struct rule_elements *el
         return false;
 
     for (size_t i = 0; i < elements->n; i++) {
-        const struct labels parts[] = { elements->v[i].labels, rule->spec.labels, { &name, 1 } };
-        if (rule_writer_add(&writer, rule_labels(eval, parts, ARRAY_LEN(parts)), elements->v[i].v,
-                            elements->v[i].h))
+        const struct rule_element *element = &elements->v[i];
+        if (rule_writer_add(&writer, rule_recorded_labels(eval, element), element->v, element->h))
             continue;
         append_rollback(writer.appender);
         return err_set(err, ERR_INVALID,
@@ -362,6 +367,10 @@ static void evaluate_rule(struct rule_eval *eval)
     rule->failed = !ok && !eval->rejected;
     if (rule->spec.is_alert && !eval->alerts_sent)
         alerting_publish_unknown(eval);
+    if (ok && !rule->spec.is_alert && rule->leftovers_round < eval->env->leftovers_round) {
+        rule->leftovers_round = eval->env->leftovers_round;
+        rule_end_leftovers(eval);
+    }
 
     if (rule->failed && err.code != ERR_CANCELLED)
         rule_report(eval, "Evaluating rule failed", &err, NULL);
@@ -377,6 +386,15 @@ static void evaluate_rule(struct rule_eval *eval)
     rule_stats_record_rule(group, seconds, rule->failed);
 
     promql_result_free(result);
+    arena_deinit(&eval->arena);
+    buf_deinit(&eval->scratch);
+}
+
+/* Keeps the alerts of a skipped rule from expiring. */
+static void renew_alerts(struct rule_eval *eval)
+{
+    arena_init_recycled(&eval->arena, ARENA_NO_LIMIT);
+    alerting_send(eval);
     arena_deinit(&eval->arena);
     buf_deinit(&eval->scratch);
 }
@@ -447,7 +465,11 @@ void rule_evaluation_run(struct rule_evaluation *evaluation, const struct rule_e
                               .env = env,
                               .tick = &evaluation->tick,
                               .query_ms = evaluation->query_ms };
-    evaluate_rule(&eval);
+    rule->skipped = rule->awaits_history;
+    if (rule->skipped)
+        renew_alerts(&eval);
+    else
+        evaluate_rule(&eval);
     atomic_fetch_add(&evaluation->samples, rule->failed ? 0 : eval.samples);
 }
 
@@ -458,8 +480,13 @@ bool rule_evaluation_end(struct rule_evaluation *evaluation, const struct rule_e
     double rules_s = 0;
     struct err err = { 0 };
 
-    for (size_t i = 0; i < group->spec.rules_count; i++)
-        rules_s += group->rules[i].evaluation_s;
+    bool has_all_alerts = true;
+    for (size_t i = 0; i < group->spec.rules_count; i++) {
+        const struct rule *rule = &group->rules[i];
+        rules_s += rule->evaluation_s;
+        has_all_alerts &= !(rule->skipped && rule->spec.is_alert);
+    }
+
     /* These are the series of rules that a reload removed. A failure is retried next time. */
     if (rule_write_stale(env, &group->stale, evaluation->query_ms, &err))
         group->stale.n = 0;
@@ -476,7 +503,7 @@ bool rule_evaluation_end(struct rule_evaluation *evaluation, const struct rule_e
         group->evaluations_until_restore--;
     else if (group->evaluations_until_restore && rule_restore_alerts(group, env, tick))
         group->evaluations_until_restore = 0;
-    return !rule_is_cancelled(env);
+    return has_all_alerts && !rule_is_cancelled(env);
 }
 
 bool rule_group_evaluate(struct rule_group *group, const struct rule_env *env,
@@ -495,16 +522,21 @@ bool rule_group_evaluate(struct rule_group *group, const struct rule_env *env,
 
 /* ---- Reloads ---- */
 
+wall_ms rule_oldest_time(const struct rule_group *group, const struct rule *rule,
+                         const struct rule_env *env, rule_time now)
+{
+    struct promql_run run = env->query;
+    run.start_ms = run.end_ms = floor_ms(now) - rule_query_offset_ms(group, env);
+    return promql_oldest_time(rule->expr, &run);
+}
+
 void rule_group_check_retention(struct rule_group *group, const struct rule_env *env, rule_time now,
                                 int64_t retention_ms)
 {
     const int64_t retained_from = retention_ms > 0 ? floor_ms(now) - retention_ms : INT64_MIN;
-    struct promql_run run = env->query;
-    run.start_ms = run.end_ms = floor_ms(now) - rule_query_offset_ms(group, env);
-
     for (size_t i = 0; i < group->spec.rules_count; i++) {
         struct rule *rule = &group->rules[i];
-        const int64_t oldest = promql_oldest_time(rule->expr, &run);
+        const int64_t oldest = rule_oldest_time(group, rule, env, now);
         rule->beyond_retention_ms = oldest < retained_from ? retained_from - oldest : 0;
         if (rule->beyond_retention_ms == 0)
             continue;
@@ -568,6 +600,7 @@ void rule_group_inherit(struct rule_group *group, struct rule_group *from)
         if (!old)
             continue;
         inherited[old - from->rules] = true;
+        rule->leftovers_round = old->leftovers_round;
         rule->written = old->written;
         old->written = (struct written_series){ 0 };
         if (rule->spec.is_alert && old->spec.is_alert)

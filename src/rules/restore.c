@@ -406,7 +406,8 @@ void rule_restore_kept_alerts(struct rule_group *group, const struct rule_env *e
         };
         struct stored_states states = { 0 };
         struct err ignored = { 0 };
-        if (eval.rule->restored || eval.rule->spec.keep_firing_ms <= 0 || rule_is_cancelled(env))
+        if (eval.rule->restored || eval.rule->awaits_history ||
+            eval.rule->spec.keep_firing_ms <= 0 || rule_is_cancelled(env))
             continue;
 
         arena_init_recycled(&eval.arena, ARENA_NO_LIMIT);
@@ -430,9 +431,9 @@ bool rule_restore_alerts(struct rule_group *group, const struct rule_env *env,
         };
         if (!eval.rule->spec.is_alert || eval.rule->restored)
             continue;
-        /* The alerts of a rule that failed, or that a cancellation may have skipped, are unknown.
+        /* The alerts of a rule that failed or may have been skipped are unknown.
          * It is restored after a later evaluation. */
-        if (eval.rule->failed || rule_is_cancelled(env)) {
+        if (eval.rule->failed || eval.rule->skipped || rule_is_cancelled(env)) {
             all_restored = false;
             continue;
         }

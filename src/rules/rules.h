@@ -136,6 +136,10 @@ struct rule_env {
     bool restores_at_once;
     wall_ms started_at;
 
+    /* Whenever this grows, each recording rule ends the series that an earlier process or a peer
+     * has left of it. It is 0 while a result may be empty only because of the restart. */
+    unsigned leftovers_round;
+
     /* For how long an alert is held while the scrape of its target fails. It is at most
      * ALERT_GRACE_MS_MAX, and 0 holds no alert. */
     int64_t missing_data_grace_ms;
@@ -186,7 +190,7 @@ struct rule_group *rule_group_retain(struct rule_group *group);
 void rule_group_release(struct rule_group *group);
 
 /* Evaluates all rules of the group. A rule that fails writes nothing. Its error is passed to the
- * report callback and is available in rule_view. Returns false if the evaluation was cancelled. */
+ * report callback and is available in rule_view. Returns the result of rule_evaluation_end(). */
 bool rule_group_evaluate(struct rule_group *group, const struct rule_env *env,
                          const struct rule_tick *tick);
 
@@ -220,7 +224,7 @@ size_t rule_evaluation_next_batch(struct rule_evaluation *evaluation);
 /* Evaluates rule i of the current batch. */
 void rule_evaluation_run(struct rule_evaluation *evaluation, const struct rule_env *env, size_t i);
 
-/* Completes the evaluation. Returns false if it was cancelled. */
+/* Completes the evaluation. Returns false if it was cancelled, or skipped an alerting rule. */
 bool rule_evaluation_end(struct rule_evaluation *evaluation, const struct rule_env *env);
 
 /* Finds the rules that would read samples older than retention_ms if they were evaluated at `now`,
@@ -228,6 +232,12 @@ bool rule_evaluation_end(struct rule_evaluation *evaluation, const struct rule_e
  * unlimited. May be called during an evaluation. */
 void rule_group_check_retention(struct rule_group *group, const struct rule_env *env, rule_time now,
                                 int64_t retention_ms);
+
+/* Makes the rules skip their evaluations that would read samples up to `until` at `now`, and those
+ * that read the result of such a rule. INT64_MIN ends all skipping. A skipped rule keeps its health
+ * and renews its firing alerts. May be called during an evaluation, but only on one thread. */
+void rule_groups_await_history(struct rule_group *const *groups, size_t count,
+                               const struct rule_env *env, rule_time now, wall_ms until);
 
 /* Returns true if the groups have the same file, name, settings and rules, so that a reload can
  * keep the running one. */
@@ -315,7 +325,7 @@ struct rule_group_view {
 };
 
 /* Callbacks for rule_group_read(). Either may be NULL. They run with the group's lock held, so they
- * must not block, and the views are valid only during the call. */
+ * must not block, and the views are valid only during the call. Names live as long as the group. */
 struct rule_reader {
     void *arg;
     void (*group)(void *arg, const struct rule_group_view *g);

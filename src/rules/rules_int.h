@@ -87,6 +87,9 @@ struct rule {
 
     bool restored; /* Alert states were restored, so the ALERTS series may be written. */
     bool failed;   /* The last evaluation failed, so the set of active alerts is unknown. */
+    bool skipped;  /* The last evaluation was skipped, with the same consequence. */
+    unsigned leftovers_round;   /* The last value in the environment that the rule has acted on. */
+    atomic_bool awaits_history; /* See rule_groups_await_history(). */
 
     /* The following fields are visible to other threads. */
     struct active_alerts active;
@@ -203,8 +206,19 @@ MUST_CHECK bool rule_writer_end(struct rule_writer *writer, struct err *err);
 MUST_CHECK bool rule_write_stale(const struct rule_env *env, const struct written_list *series,
                                  int64_t t_ms, struct err *err);
 
+/* Returns the labels that a recording rule writes for an element, as rule_labels() does. */
+struct labels rule_recorded_labels(struct rule_eval *eval, const struct rule_element *element);
+
+/* Writes staleness markers for the series that a recording rule produced before this process
+ * evaluated it, and has not written now. Errors are ignored (leftovers.c). */
+void rule_end_leftovers(struct rule_eval *eval);
+
 /* Returns how far the queries and the samples of a group lie before its evaluations. */
 int64_t rule_query_offset_ms(const struct rule_group *group, const struct rule_env *env);
+
+/* Returns the time of the oldest sample that a rule would read at `now`, or INT64_MAX for none. */
+wall_ms rule_oldest_time(const struct rule_group *group, const struct rule *rule,
+                         const struct rule_env *env, rule_time now);
 
 /* ---- Alerts (alerting.c, missing_data.c, templates.c, restore.c) ---- */
 
@@ -231,6 +245,11 @@ struct labels alerting_labels(struct rule_eval *eval, const struct rule_element 
 
 /* Returns the alert with this label hash, or NULL. */
 struct rule_alert *alerting_find(const struct rule *rule, uint64_t key);
+
+/* Sends the alerts that are due (A1 of alerting.c). If the sink has a publish callback, that
+ * receives all pending and firing alerts and the due resolutions (A4). The caller must not hold
+ * the group's lock. */
+void alerting_send(struct rule_eval *eval);
 
 /* Publishes the active alerts of a rule whose evaluation has failed as pending (A4 of
  * alerting.c). */

@@ -113,6 +113,9 @@ static void forget_before(struct restart_staleness *staleness, wall_ms time)
 void restart_staleness_add_scrapes(struct restart_staleness *staleness, struct labels up,
                                    const wall_ms *times, size_t count)
 {
+    if (count == 0 || times[count - 1] < staleness->since)
+        return;
+
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
     const struct labels labels = labels_without(&arena, up, (struct str_list){ &metric_name, 1 });

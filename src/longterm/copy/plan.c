@@ -1,13 +1,49 @@
 /* Every decision is derived from sets of periods: what this replica lacks, what each peer lacks,
  * and what has been copied from it or has failed. The sets have a few elements, so they are
- * computed again for each window. */
+ * computed again for each window. copy_plan_check() asserts these invariants:
+ *
+ * - C1: Only missing periods remain to be copied.
+ * - C2: A window comes from a reachable replica.
+ * - C3: The rules wait for recent samples for at most RULES_WAIT_MS_MAX after the start.
+ * - C4: After that, a rule is skipped only for remaining samples from before the start, and only
+ *   while a reachable replica evaluates the same rules.
+ * - C5: A replica that started with an empty disk and has peers is incomplete until another replica
+ *   has answered, or FIRST_ANSWER_MS have passed.
+ * - C6: Nothing waits for longer than READINESS_STALL_MS after the last progress. */
 #include "longterm/copy/plan.h"
 
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "base/num.h"
 
-static const int64_t LOST_PEER_MS = 15 * 60 * 1000;
+enum {
+    /* Gossip gets this long to find the replicas. If they appear later, rules still begin to wait
+     * for them until LATE_MEMBERS_MS. */
+    MEMBERS_MS = 5000,
+    LATE_MEMBERS_MS = 15000,
+    FIRST_ANSWER_MS = 30000,
+    LOST_PEER_MS = 15 * 60 * 1000,
+
+    RULES_WAIT_MS_MAX = 60000,
+    RULES_STALL_MS = 15000,
+    READINESS_STALL_MS = 120000,
+    FAILURE_ALERT_MS = 30000,
+
+    /* The deferred window reaches this far around the start at most. It must end before the rules
+     * stop waiting. */
+    BEFORE_START_MS = 60000,
+    AFTER_START_MS_MAX = 50000,
+    CLOCK_TOLERANCE_MS = 5000,
+
+    /* The results of skipped rules are copied this often, so that they stay within the lookback
+     * period for the rules that read them. */
+    RESULTS_INTERVAL_MS = 60000,
+
+    ACTIVE_INTERVAL_MS = 500,
+    IDLE_INTERVAL_MS = 5000,
+    RETRY_MS_MIN = 5000,
+    RETRY_MS_MAX = 60000,
+};
 
 /* The windows of this many block ranges before the current one are recent. The head of a lost disk
  * can have reached back that far. */
@@ -82,15 +118,8 @@ static void remove_peer(struct copy_plan *plan, size_t index)
     intervals_deinit(&peer->state.missing);
     intervals_deinit(&peer->copied);
     intervals_deinit(&peer->failed);
+    intervals_deinit(&peer->ever_failed);
     *peer = plan->peers[--plan->peers_count];
-}
-
-void copy_plan_deinit(struct copy_plan *plan)
-{
-    while (plan->peers_count > 0)
-        remove_peer(plan, 0);
-    mem_free(plan->peers);
-    intervals_deinit(&plan->missing);
 }
 
 static bool has_peer(const struct copy_plan *plan, struct str host)
@@ -103,6 +132,7 @@ static bool has_peer(const struct copy_plan *plan, struct str host)
 
 void copy_plan_set_members(struct copy_plan *plan, mono_ms now, struct str_list hosts)
 {
+    ASSERT(!plan->source);
     for (size_t i = 0; i < hosts.n; i++) {
         if (has_peer(plan, hosts.v[i]))
             continue;
@@ -121,6 +151,63 @@ void copy_plan_set_members(struct copy_plan *plan, mono_ms now, struct str_list 
         else
             peer->is_reachable = false;
     }
+}
+
+static bool has_peer_of_kind(const struct copy_plan *plan, enum copy_peer_kind kind)
+{
+    for (size_t i = 0; i < plan->peers_count; i++)
+        if (plan->peers[i].kind == kind)
+            return true;
+    return false;
+}
+
+static bool is_reachable_replica(const struct copy_peer *peer)
+{
+    return peer->kind == COPY_PEER_REPLICA && peer->is_reachable;
+}
+
+static bool evaluates_same_rules(const struct copy_plan *plan, const struct copy_peer *peer)
+{
+    return is_reachable_replica(peer) && plan->rules != 0 && peer->state.rules == plan->rules;
+}
+
+static void record_failure(struct copy_plan *plan, const struct copy_peer *peer,
+                           const struct err *err)
+{
+    plan->status.failure = *err;
+    err_wrap(&plan->status.failure, "copy from %.*s", STR_ARG(buf_view(&peer->host)));
+}
+
+bool copy_plan_peer_answered(struct copy_plan *plan, mono_ms now, struct copy_peer *peer,
+                             const struct copy_state *own, wall_ms requested_at, struct err *err)
+{
+    const struct copy_state *state = &peer->state;
+    peer->is_reachable = true;
+    peer->probe_at = mono_add(now, ACTIVE_INTERVAL_MS);
+    if (state->shard != own->shard || state->replica == own->replica) {
+        struct err mismatch = { 0 };
+        err_set(&mismatch, ERR_INVALID,
+                "the external labels must differ in the replica label, and only in that");
+        peer->kind = COPY_PEER_UNSUITABLE;
+        if (!has_peer_of_kind(plan, COPY_PEER_REPLICA))
+            record_failure(plan, peer, &mismatch);
+        return true;
+    }
+
+    /* Shifted samples would make counters jump. */
+    peer->kind = COPY_PEER_REPLICA;
+    if (state->now < requested_at - CLOCK_TOLERANCE_MS ||
+        state->now > own->now + CLOCK_TOLERANCE_MS)
+        return err_set(err, ERR_INVALID, "the clocks differ by more than five seconds");
+    return true;
+}
+
+void copy_plan_peer_failed(struct copy_plan *plan, mono_ms now, struct copy_peer *peer,
+                           const struct err *err)
+{
+    peer->is_reachable = false;
+    peer->probe_at = mono_add(now, RETRY_MS_MIN);
+    record_failure(plan, peer, err);
 }
 
 /* ---- What a peer can supply ---- */
@@ -151,27 +238,36 @@ static struct intervals offered_by(const struct copy_plan *plan, const struct co
 static struct interval newest_window(const struct copy_plan *plan, struct interval period)
 {
     const int64_t ranges_ago =
-        plan->started_at / plan->recent_window_ms - period.maxt / plan->recent_window_ms;
+        plan->start.at / plan->start.recent_window_ms - period.maxt / plan->start.recent_window_ms;
     const int64_t width_ms =
-        ranges_ago <= RECENT_RANGES ? plan->recent_window_ms : plan->old_window_ms;
+        ranges_ago <= RECENT_RANGES ? plan->start.recent_window_ms : plan->start.old_window_ms;
     period.mint = max_i64(period.mint, period.maxt - period.maxt % width_ms);
     return period;
 }
 
-struct copy_peer *copy_plan_next(const struct copy_plan *plan, struct interval *window)
+/* Returns the peer with the newest window. Among equals, one that has all of it is preferred, and
+ * then one that evaluates the same rules. */
+static struct copy_peer *choose_window(const struct copy_plan *plan, struct interval *window)
 {
     struct copy_peer *best = NULL;
+    enum coverage best_coverage = COMPLETE;
     for (enum coverage coverage = COMPLETE; coverage < COVERAGES; coverage++) {
         for (size_t i = 0; i < plan->peers_count; i++) {
             struct copy_peer *peer = &plan->peers[i];
-            if (peer->kind != COPY_PEER_REPLICA || !peer->is_reachable)
+            if (!is_reachable_replica(peer))
                 continue;
 
             struct intervals offered = offered_by(plan, peer, coverage);
             remove_all(&offered, &peer->failed);
-            if (offered.n > 0 && (!best || offered.v[offered.n - 1].maxt > window->maxt)) {
-                best = peer;
-                *window = newest_window(plan, offered.v[offered.n - 1]);
+            if (offered.n > 0) {
+                const struct interval newest = offered.v[offered.n - 1];
+                const bool wins_tie = coverage == best_coverage && evaluates_same_rules(plan, peer);
+                if (!best || newest.maxt > window->maxt ||
+                    (newest.maxt == window->maxt && wins_tie)) {
+                    best = peer;
+                    best_coverage = coverage;
+                    *window = newest_window(plan, newest);
+                }
             }
             intervals_deinit(&offered);
         }
@@ -179,30 +275,90 @@ struct copy_peer *copy_plan_next(const struct copy_plan *plan, struct interval *
     return best;
 }
 
-void copy_plan_copied(struct copy_plan *plan, struct copy_peer *peer, struct interval window)
+/* ---- The window in progress ---- */
+
+struct copy_peer *copy_plan_next(struct copy_plan *plan, mono_ms now, struct interval *window)
 {
+    plan->source = choose_window(plan, window);
+    if (!plan->source && !mono_before(now, plan->retry_at)) {
+        for (size_t i = 0; i < plan->peers_count; i++)
+            plan->peers[i].failed.n = 0;
+        plan->source = choose_window(plan, window);
+        plan->retry_ms = plan->source ? min_i64(2 * plan->retry_ms, RETRY_MS_MAX) : RETRY_MS_MIN;
+    }
+
+    plan->is_retry =
+        plan->source && intervals_overlap(&plan->source->ever_failed, window->mint, window->maxt);
+    return plan->source;
+}
+
+bool copy_plan_accept_message(struct copy_plan *plan, mono_ms now, struct copy_shortage shortage,
+                              struct err *err)
+{
+    if (plan->source->kind != COPY_PEER_REPLICA)
+        return err_set(err, ERR_INVALID, "the peer is no longer a replica of this server");
+    if (shortage.retention)
+        return err_set(err, ERR_LIMIT, "the samples exceed the size limit of the retention");
+    if (shortage.disk)
+        return err_set(err, ERR_LIMIT, "the local disk is nearly full");
+    if (shortage.memory)
+        return err_set(err, ERR_LIMIT, "memory is short");
+
+    /* Repeating a window that has failed is no progress until it succeeds. */
+    if (!plan->is_retry)
+        plan->status.progress_at = now;
+    return true;
+}
+
+void copy_plan_copied(struct copy_plan *plan, mono_ms now, struct interval window)
+{
+    struct copy_peer *peer = plan->source;
     struct intervals complete = { 0 };
     add_within(&complete, &(struct intervals){ .v = &window, .n = 1 }, stored_range(peer));
     remove_all(&complete, &peer->state.missing);
     remove_all(&plan->missing, &complete);
     intervals_deinit(&complete);
     intervals_add(&peer->copied, window);
+
+    plan->source = NULL;
+    plan->is_retry = false;
+    plan->status.progress_at = now;
+}
+
+void copy_plan_window_failed(struct copy_plan *plan, mono_ms now, struct interval window,
+                             const struct err *err)
+{
+    struct copy_peer *peer = plan->source;
+    intervals_add(&peer->failed, window);
+    intervals_add(&peer->ever_failed, window);
+    peer->probe_at = now;
+    record_failure(plan, peer, err);
+
+    plan->source = NULL;
+    plan->retry_at = mono_add(now, plan->retry_ms);
 }
 
 /* ---- The outlook ---- */
 
-/* Adds what a replica has, or is about to have, to the outlook. The part that it can supply is also
- * added to `available`. */
+struct outlook {
+    struct intervals remaining; /* What a peer has, or may have. */
+    struct intervals available; /* The part that a reachable peer has not failed to supply. */
+    bool rules_should_wait;     /* A peer that is not waiting itself can supply some of that. */
+    bool has_complete_source;   /* A reachable peer does not lack all of it too. */
+    bool is_stuck;              /* Some of it is only on unreachable or failing peers. */
+};
+
+/* Adds what a replica has, or is about to have, to the outlook. */
 static void add_replica(const struct copy_plan *plan, const struct copy_peer *peer,
-                        struct copy_outlook *outlook, struct intervals *available)
+                        struct outlook *outlook)
 {
     struct intervals complete = offered_by(plan, peer, COMPLETE);
     struct intervals offered = offered_by(plan, peer, PARTIAL);
 
     /* A peer that was at work when this replica started will have the deferred period. */
     const bool was_working =
-        peer->state.oldest < plan->started_at &&
-        !intervals_overlap(&peer->state.missing, plan->started_at, plan->started_at);
+        peer->state.oldest < plan->start.at &&
+        !intervals_overlap(&peer->state.missing, plan->start.at, plan->start.at);
     if (peer->is_reachable && was_working && stored_range(peer).maxt < plan->deferred.maxt)
         add_within(&complete, &plan->missing, plan->deferred);
 
@@ -214,7 +370,7 @@ static void add_replica(const struct copy_plan *plan, const struct copy_peer *pe
 
     remove_all(&offered, &peer->failed);
     if (peer->is_reachable) {
-        add_all(available, &offered);
+        add_all(&outlook->available, &offered);
         outlook->rules_should_wait |= !peer->state.is_waiting && offered.n > 0;
         outlook->has_complete_source |= complete.n > 0;
     }
@@ -222,20 +378,231 @@ static void add_replica(const struct copy_plan *plan, const struct copy_peer *pe
     intervals_deinit(&offered);
 }
 
-struct copy_outlook copy_plan_outlook(const struct copy_plan *plan)
+/* Returns what is left to copy. The caller passes it to outlook_deinit(). */
+static struct outlook outlook_of(const struct copy_plan *plan)
 {
-    struct copy_outlook outlook = { 0 };
-    struct intervals available = { 0 };
+    struct outlook outlook = { 0 };
     for (size_t i = 0; i < plan->peers_count; i++) {
         if (plan->peers[i].kind == COPY_PEER_REPLICA)
-            add_replica(plan, &plan->peers[i], &outlook, &available);
+            add_replica(plan, &plan->peers[i], &outlook);
         else if (plan->peers[i].kind == COPY_PEER_UNKNOWN)
             add_all(&outlook.remaining, &plan->missing);
     }
 
     for (size_t i = 0; i < outlook.remaining.n; i++)
-        outlook.is_stuck |= !intervals_contain(&available, outlook.remaining.v[i].mint,
+        outlook.is_stuck |= !intervals_contain(&outlook.available, outlook.remaining.v[i].mint,
                                                outlook.remaining.v[i].maxt);
-    intervals_deinit(&available);
     return outlook;
+}
+
+static void outlook_deinit(struct outlook *outlook)
+{
+    intervals_deinit(&outlook->remaining);
+    intervals_deinit(&outlook->available);
+}
+
+/* ---- Waiting ---- */
+
+static int64_t elapsed_ms(const struct copy_plan *plan, mono_ms now)
+{
+    return now.ms - plan->start.mono.ms;
+}
+
+static bool started_empty(const struct copy_plan *plan)
+{
+    return plan->start.newest_sample == INT64_MIN;
+}
+
+/* A replica that has its own samples may be the only survivor, so it waits only briefly. */
+static bool is_finding_peers(const struct copy_plan *plan, mono_ms now)
+{
+    if (!plan->start.has_peers)
+        return false;
+    if (started_empty(plan))
+        return !has_peer_of_kind(plan, COPY_PEER_REPLICA) &&
+               elapsed_ms(plan, now) < FIRST_ANSWER_MS;
+    return plan->peers_count == 0 && elapsed_ms(plan, now) < MEMBERS_MS;
+}
+
+/* Peers may differ on purpose, or during a rollout of new labels. That is therefore a failure only
+ * for an empty disk, and for as long as a lost peer would be. */
+static bool has_only_unsuitable_peers(const struct copy_plan *plan, mono_ms now)
+{
+    return started_empty(plan) && elapsed_ms(plan, now) < LOST_PEER_MS &&
+           has_peer_of_kind(plan, COPY_PEER_UNSUITABLE) &&
+           !has_peer_of_kind(plan, COPY_PEER_REPLICA);
+}
+
+/* Decides whether all rules wait. When they stop, the evaluations that they have skipped become a
+ * missing period. */
+static enum copy_recent next_recent(struct copy_plan *plan, mono_ms now, bool should_wait)
+{
+    const enum copy_recent before = plan->status.recent;
+    const mono_ms deadline = plan->status.rules_deadline;
+    const bool may_begin = before == COPY_RECENT_UNKNOWN && elapsed_ms(plan, now) < LATE_MEMBERS_MS;
+    if (before != COPY_RECENT_AWAITED && !may_begin)
+        return before;
+    if (mono_before(now, deadline) && (should_wait || is_finding_peers(plan, now)))
+        return COPY_RECENT_AWAITED;
+    if (intervals_overlap(&plan->missing, plan->start.at, plan->scraped_at))
+        return COPY_RECENT_UNKNOWN;
+
+    const wall_ms waited_until = plan->start.at + elapsed_ms(plan, mono_min(now, deadline));
+    plan->deferred = (struct interval){ plan->scraped_at + 1, waited_until };
+    intervals_add(&plan->missing, plan->deferred);
+    return COPY_RECENT_COPIED;
+}
+
+/* No peer is probed during a transfer, so only its source is known to be alive then. */
+static bool has_covering_peer(const struct copy_plan *plan)
+{
+    if (plan->source)
+        return evaluates_same_rules(plan, plan->source);
+    for (size_t i = 0; i < plan->peers_count; i++)
+        if (evaluates_same_rules(plan, &plan->peers[i]))
+            return true;
+    return false;
+}
+
+/* Decides which history the rules wait for (C4). The gap of an ordinary restart is not history. */
+static void update_awaited_history(struct copy_plan *plan, const struct intervals *available)
+{
+    const wall_ms end = plan->start.at - (started_empty(plan) ? 0 : BEFORE_START_MS) - 1;
+    struct intervals history = { 0 };
+    add_within(&history, available, (struct interval){ 0, end });
+
+    const bool waits = history.n > 0 && has_covering_peer(plan);
+    plan->status.covered_rules = waits ? plan->rules : 0;
+    plan->status.history_until = waits ? history.v[history.n - 1].maxt : INT64_MIN;
+    intervals_deinit(&history);
+}
+
+/* Adds the evaluations that were skipped for their history to the missing periods. */
+static void add_skipped_results(struct copy_plan *plan, mono_ms now)
+{
+    const wall_ms wall = plan->start.at + elapsed_ms(plan, now);
+    const bool skips =
+        plan->status.covered_rules != 0 && plan->status.recent != COPY_RECENT_AWAITED;
+    if (plan->skipped_since == 0) {
+        if (skips)
+            plan->skipped_since = plan->deferred.maxt + 1;
+        return;
+    }
+    if (skips && wall - plan->skipped_since < RESULTS_INTERVAL_MS)
+        return;
+
+    if (wall >= plan->skipped_since) {
+        plan->deferred = (struct interval){ plan->skipped_since, wall };
+        intervals_add(&plan->missing, plan->deferred);
+    }
+    plan->skipped_since = skips ? wall + 1 : 0;
+}
+
+void copy_plan_update(struct copy_plan *plan, mono_ms now)
+{
+    struct copy_status *status = &plan->status;
+    struct outlook outlook = outlook_of(plan);
+    status->recent = next_recent(plan, now, outlook.rules_should_wait);
+    update_awaited_history(plan, &outlook.available);
+    add_skipped_results(plan, now);
+    outlook_deinit(&outlook);
+
+    /* Those decisions may have added missing periods. */
+    outlook = outlook_of(plan);
+    plan->remaining.n = 0;
+    add_all(&plan->remaining, &outlook.remaining);
+    status->is_waiting = status->recent == COPY_RECENT_AWAITED && outlook.has_complete_source;
+    status->is_incomplete = plan->remaining.n > 0 || is_finding_peers(plan, now);
+
+    /* A failure lasts through its retries. */
+    if (outlook.is_stuck || has_only_unsuitable_peers(plan, now)) {
+        status->is_incomplete = true;
+        status->failing_since = mono_min(status->failing_since, now);
+    } else if (!plan->is_retry) {
+        status->failing_since = MONO_NEVER;
+    }
+    outlook_deinit(&outlook);
+}
+
+int64_t copy_plan_pause_ms(const struct copy_plan *plan, mono_ms now)
+{
+    if (plan->missing.n == 0 && !plan->status.is_incomplete)
+        return INT64_MAX;
+    return elapsed_ms(plan, now) < RULES_WAIT_MS_MAX ? ACTIVE_INTERVAL_MS : IDLE_INTERVAL_MS;
+}
+
+enum copy_recent copy_status_recent(const struct copy_status *status, mono_ms now)
+{
+    const bool is_overdue =
+        status->recent == COPY_RECENT_AWAITED && !mono_before(now, status->rules_deadline);
+    return is_overdue ? COPY_RECENT_UNKNOWN : status->recent;
+}
+
+wall_ms copy_status_awaited_history(const struct copy_status *status, mono_ms now, uint64_t rules)
+{
+    const bool progresses = now.ms - status->progress_at.ms < RULES_STALL_MS;
+    return progresses && rules == status->covered_rules ? status->history_until : INT64_MIN;
+}
+
+bool copy_status_delays_readiness(const struct copy_status *status, mono_ms now)
+{
+    return status->is_incomplete && now.ms - status->progress_at.ms < READINESS_STALL_MS;
+}
+
+bool copy_status_is_failing(const struct copy_status *status, mono_ms now)
+{
+    return !mono_before(now, mono_add(status->failing_since, FAILURE_ALERT_MS));
+}
+
+void copy_plan_check(const struct copy_plan *plan, mono_ms now)
+{
+    const struct copy_status *status = &plan->status;
+    for (size_t i = 0; i < plan->remaining.n; i++) /* C1 */
+        ASSERT(intervals_contain(&plan->missing, plan->remaining.v[i].mint,
+                                 plan->remaining.v[i].maxt));
+    ASSERT(!plan->source || is_reachable_replica(plan->source)); /* C2 */
+    ASSERT(copy_status_recent(status, mono_add(plan->start.mono, RULES_WAIT_MS_MAX)) !=
+           COPY_RECENT_AWAITED); /* C3 */
+
+    if (status->history_until != INT64_MIN) { /* C4 */
+        ASSERT(status->history_until < plan->start.at && has_covering_peer(plan));
+        ASSERT(intervals_overlap(&plan->missing, status->history_until, status->history_until));
+    }
+    ASSERT(status->is_incomplete || !is_finding_peers(plan, now)); /* C5 */
+
+    const mono_ms stalled = mono_add(status->progress_at, READINESS_STALL_MS); /* C6 */
+    ASSERT(!copy_status_delays_readiness(status, stalled));
+    ASSERT(copy_status_awaited_history(status, stalled, plan->rules) == INT64_MIN);
+}
+
+/* ---- Life cycle ---- */
+
+void copy_plan_init(struct copy_plan *plan, const struct copy_start *start, struct str saved)
+{
+    const wall_ms scraped_at = start->at + min_i64(start->first_scrapes_ms, AFTER_START_MS_MAX);
+    *plan = (struct copy_plan){
+        .start = *start,
+        .deferred = { start->at - BEFORE_START_MS, scraped_at },
+        .scraped_at = scraped_at,
+        .retry_ms = RETRY_MS_MIN,
+        .status = { .rules_deadline = mono_add(start->mono, RULES_WAIT_MS_MAX),
+                    .progress_at = start->mono,
+                    .history_until = INT64_MIN,
+                    .failing_since = MONO_NEVER },
+    };
+    err_set(&plan->status.failure, ERR_UNAVAILABLE, "the peer has left the cluster");
+
+    const wall_ms newest = min_i64(start->newest_sample, start->at);
+    const wall_ms missed_since = max_i64(newest, start->interval_ms) - start->interval_ms;
+    copy_periods_decode(saved, &plan->missing);
+    intervals_add(&plan->missing, (struct interval){ missed_since, scraped_at });
+}
+
+void copy_plan_deinit(struct copy_plan *plan)
+{
+    while (plan->peers_count > 0)
+        remove_peer(plan, 0);
+    mem_free(plan->peers);
+    intervals_deinit(&plan->missing);
+    intervals_deinit(&plan->remaining);
 }

@@ -3,13 +3,13 @@
 #include "longterm/copy/stream.h"
 
 #include "base/bytes.h"
-#include "base/map.h"
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "base/wire/crc.h"
 #include "base/wire/pb.h"
 #include "base/wire/varint.h"
 #include "longterm/storeapi/messages.h"
+#include "model/storage/merge.h"
 #include "tsdb/block/block.h"
 #include "tsdb/block/chunkenc/chunk.h"
 
@@ -21,6 +21,8 @@ enum {
     STATE_OLDEST,
     STATE_MISSING,
     STATE_IS_WAITING,
+    STATE_RULES,
+    STATE_TARGETS,
     STATE_FIELDS
 };
 enum { CHECKSUM_BYTES = 4 };
@@ -61,6 +63,8 @@ static void encode_state(struct buf *out, const struct copy_state *state)
     pb_write_i64(out, STATE_NOW, state->now);
     pb_write_i64(out, STATE_OLDEST, state->oldest);
     pb_write_bool(out, STATE_IS_WAITING, state->is_waiting);
+    pb_write_fixed64(out, STATE_RULES, state->rules);
+    pb_write_str(out, STATE_TARGETS, state->targets);
 
     const size_t mark = pb_begin(out, STATE_MISSING);
     copy_periods_encode(out, &state->missing);
@@ -219,7 +223,9 @@ bool copy_state_decode(struct str message, struct copy_state *state, struct err 
                                   .replica = pb_u64(&fields[STATE_REPLICA]),
                                   .now = pb_i64(&fields[STATE_NOW]),
                                   .oldest = pb_i64(&fields[STATE_OLDEST]),
-                                  .is_waiting = pb_bool(&fields[STATE_IS_WAITING]) };
+                                  .is_waiting = pb_bool(&fields[STATE_IS_WAITING]),
+                                  .rules = pb_u64(&fields[STATE_RULES]),
+                                  .targets = fields[STATE_TARGETS].bytes };
     copy_periods_decode(fields[STATE_MISSING].bytes, &state->missing);
     return true;
 }
@@ -285,8 +291,12 @@ static bool begin_series(struct copy_receiver *receiver, struct err *err)
 
 /* Fills receiver->received. Every chunk is decoded once, because a bad one in a block would fail
  * the queries and the compactions of local samples too. */
-static bool read_chunks(struct copy_receiver *receiver, struct str message, struct err *err)
+static bool read_chunks(struct copy_receiver *receiver, const struct store_series *series,
+                        struct err *err)
 {
+    const struct copy_receiver_options *options = &receiver->options;
+    const bool is_up = str_eq(labels_get(series->labels, STR("__name__")), STR("up"));
+    struct str message = series->message;
     struct columns *columns = &receiver->columns;
     struct store_chunk chunk;
     bool is_malformed = false;
@@ -302,6 +312,10 @@ static bool read_chunks(struct copy_receiver *receiver, struct str message, stru
             continue;
         if (times[0] < INT64_MIN / 4 || times[count - 1] > INT64_MAX / 4)
             return fail_corrupt(err, "a timestamp that is out of range");
+        if (is_up && options->report_scrapes) {
+            const size_t within = merge_find_time(times, 0, count, options->window.maxt + 1);
+            options->report_scrapes(options->arg, series->labels, times, within);
+        }
         chunk_list_borrow(
             &receiver->received,
             &(struct encoded_chunk){ times[0], times[count - 1], raw->encoding, raw->bytes });
@@ -355,11 +369,13 @@ static bool add_series(void *arg, const struct store_series *series, struct err 
     const struct interval window = receiver->options.window;
     if (series->labels.n == 0)
         return fail_corrupt(err, "a series without labels");
+    if (receiver->options.names &&
+        !int_map_get(receiver->options.names, labels_get(series->labels, STR("__name__"))))
+        return true;
 
     arena_reset(&receiver->series_arena);
     receiver->received.n = receiver->sorted.n = receiver->missing.n = receiver->clipped.n = 0;
-    return read_chunks(receiver, series->message, err) &&
-           read_local(receiver, series->labels, err) &&
+    return read_chunks(receiver, series, err) && read_local(receiver, series->labels, err) &&
            chunks_normalize(&receiver->received, INT64_MIN, INT64_MAX, RAW_MERGE_LIMITS,
                             &receiver->sorted, err) &&
            copy_fill_gaps(&receiver->options.gaps, &receiver->columns, &receiver->sorted,

@@ -6,6 +6,7 @@
 #ifndef TOCSIN_LONGTERM_COPY_STREAM_H
 #define TOCSIN_LONGTERM_COPY_STREAM_H
 
+#include "base/map.h"
 #include "longterm/copy/gaps.h"
 #include "longterm/copy/plan.h"
 #include "tsdb/block/ulid.h"
@@ -31,6 +32,12 @@ struct copy_receiver_options {
     struct interval window;
     struct copy_gap_options gaps;
     struct storage *local;
+    const struct int_map *names; /* If not NULL, only the metrics in this borrowed set are taken. */
+
+    /* Receives the peer's times of each `up` series until the end of the window, including those
+     * that fill no gap. May be NULL. */
+    void (*report_scrapes)(void *arg, struct labels up, const wall_ms *times, size_t count);
+    void *arg;
 
     /* The block is written to <dir>/<ulid>. The string is borrowed. */
     struct fs *fs;

@@ -272,11 +272,15 @@ struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, str
 
 struct startup_state prometheus_startup_state(struct prometheus *prom)
 {
-    return (struct startup_state){
+    struct startup_state state = {
         .metrics_ready = true,
         .skipped_rule_file = gauge_get(&prom->stats.rule_files_skipped) > 0,
-        .is_copying = prom->copy && sample_copy_delays_readiness(prom->copy),
     };
+    if (prom->copy) {
+        const struct copy_status status = sample_copy_status(prom->copy);
+        state.is_copying = copy_status_delays_readiness(&status, clock_mono());
+    }
+    return state;
 }
 
 void prometheus_send_alerts(struct prometheus *prom, const struct alert_spec *alerts, size_t n)
@@ -458,7 +462,7 @@ unsigned prometheus_promql_features(const struct features *features)
     return enabled;
 }
 
-static bool start_sample_copy(struct prometheus *prom, struct err *err)
+static bool open_sample_copy(struct prometheus *prom, struct err *err)
 {
     if (!sample_copy_is_enabled(prom->process)) {
         if (prom->process->options->query.replica_labels.n)
@@ -474,7 +478,7 @@ static bool start_sample_copy(struct prometheus *prom, struct err *err)
                                                  .retention_ms = &prom->api.status.retention_ms,
                                                  .remaining_ms =
                                                      &prom->api.status.copy_remaining_ms };
-    if (!sample_copy_start(&options, &prom->copy, err))
+    if (!sample_copy_open(&options, &prom->copy, err))
         return false;
     prom->api.query.storage = sample_copy_storage(prom->copy);
     return true;
@@ -530,7 +534,7 @@ static bool start_queries(struct prometheus *prom, struct err *err)
                            : QUERIES_RUNNING_MAX
     };
 
-    return start_sample_copy(prom, err) &&
+    return open_sample_copy(prom, err) &&
            query_pool_start(&query_options, &prom->queries.pools[API_V1_QUERIES], err) &&
            query_pool_start(&write_options, &prom->queries.pools[API_V1_WRITES], err) &&
            query_pool_start(&read_options, &prom->queries.pools[API_V1_READS], err);
@@ -543,6 +547,26 @@ static bool start_queries(struct prometheus *prom, struct err *err)
 static bool hides_restarts(const struct prometheus *prom)
 {
     return (prom->process->is_combined || prom->copy) && !prom->process->options->agent.enabled;
+}
+
+/* Implements rules_thread_options.get_progress. */
+static struct storage_progress get_storage_progress(void *arg)
+{
+    const struct prometheus *prom = arg;
+    struct storage_progress progress = { .awaited_history = INT64_MIN };
+    if (prom->copy) {
+        const struct copy_status status = sample_copy_status(prom->copy);
+        const mono_ms now = clock_mono();
+        progress.awaits_recent = copy_status_recent(&status, now) == COPY_RECENT_AWAITED;
+        progress.has_recent = copy_status_recent(&status, now) == COPY_RECENT_COPIED;
+        progress.awaited_history =
+            copy_status_awaited_history(&status, now, rules_thread_hash(prom->rules));
+    }
+
+    const enum scrape_progress needed = progress.has_recent ? SCRAPE_DISCOVERED : SCRAPE_SETTLED;
+    if (staleness_service_progress(prom->staleness) >= needed)
+        progress.leftovers_round = 1 + staleness_service_checked_copies(prom->staleness);
+    return progress;
 }
 
 static bool open_api_rules(struct prometheus *prom, struct err *err)
@@ -626,8 +650,8 @@ static bool start_rules(struct prometheus *prom, struct err *err)
         .sink = alert_delivery_sink(prom->delivery),
         .delivery = prom->delivery,
         .api = prom->api_rules,
-        .recent_samples = prom->copy ? sample_copy_recent_samples : NULL,
-        .recent_samples_arg = prom->copy,
+        .get_progress = hides_restarts(prom) ? get_storage_progress : NULL,
+        .progress_arg = prom,
     };
 
     prom->rules = rules_thread_start(&rules, err);
@@ -848,6 +872,7 @@ static bool start_parts(struct prometheus *prom, struct err *err)
                                                                     .ended = record_reload });
     return start_receiving(prom, err) && start_remote_write(prom, err) && start_rules(prom, err) &&
            start_scraping(prom, err) && shipper_service_start(prom->shipper, err) &&
+           (!prom->copy || sample_copy_start(prom->copy, prom->rules, prom->staleness, err)) &&
            start_store_api(prom, err);
 }
 
@@ -872,8 +897,9 @@ void prometheus_quiesce(struct prometheus *prom, int64_t drain_ms)
     if (!atomic_exchange(&prom->stopping, true))
         prom->snapshot_deadline = mono_add(clock_mono(), SNAPSHOT_DEADLINE_MS);
 
-    /* The StoreAPI also serves rules, so it must stop first. */
+    /* The StoreAPI and the copy read the rules, so they must stop first. */
     store_server_stop(prom->store_api.server);
+    sample_copy_stop(prom->copy);
     api_rules_stop(prom->api_rules);
     rules_thread_stop(prom->rules);
     alert_delivery_stop(prom->delivery, drain_ms);

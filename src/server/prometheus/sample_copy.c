@@ -13,31 +13,15 @@
 #include "io/os/periodic_task.h"
 #include "longterm/copy/stream.h"
 #include "model/storage/merge.h"
+#include "server/runtime/gossip_options.h"
 
 #include <malloc.h>
 
 enum {
-    /* Gossip gets this long to find the replicas. If they appear later, rules still begin to wait
-     * for them until LATE_MEMBERS_MS. */
-    MEMBERS_MS = 5000,
-    LATE_MEMBERS_MS = 15000,
-    RULES_WAIT_MS_MAX = 60000,
-    READINESS_STALL_MS = 120000,
-    FAILURE_ALERT_MS = 30000,
-
-    /* The deferred window reaches this far around the start at most. It must end before the rules
-     * stop waiting. */
-    BEFORE_START_MS = 60000,
-    AFTER_START_MS_MAX = 50000,
     CONTEXT_MS_MIN = 5 * 60 * 1000,
-    CLOCK_TOLERANCE_MS = 5000,
-
-    ACTIVE_INTERVAL_MS = 500,
-    IDLE_INTERVAL_MS = 5000,
+    CONFIG_POLL_MS = 500,
     PROBE_TIMEOUT_MS = 3000,
     TRANSFER_IDLE_MS = 60000,
-    RETRY_MS_MIN = 5000,
-    RETRY_MS_MAX = 60000,
 
     /* Old windows have the size of a block after this many compactions. */
     OLD_WINDOW_COMPACTIONS = 2,
@@ -56,21 +40,12 @@ static const struct metric_desc metrics[] = {
            "Length of the periods whose samples this replica has yet to copy from its peers."),
 };
 
-struct copy_status {
-    struct intervals missing, remaining;
-    enum recent_samples recent;
-    bool is_waiting; /* See struct copy_state. */
-    bool is_incomplete;
-    mono_ms progress_at;
-    mono_ms failing_since; /* MONO_NEVER unless a remaining period cannot be copied. */
-    struct err failure;    /* The last one. */
-};
-
 struct sample_copy {
     /* These fields do not change after the start. */
     struct storage storage;
     struct sample_copy_options options;
-    mono_ms started;
+    struct rules_thread *rules;
+    struct staleness_service *staleness;
     int64_t context_ms, shortest_interval_ms;
     struct periodic_task task;
     struct copy_stats stats;
@@ -84,17 +59,11 @@ struct sample_copy {
     struct matcher not_loopback;
     struct rng rng;
     struct arena arena; /* It is reset for each run. */
-    mono_ms retry_at;
-    int64_t retry_ms;
 
-    struct mutex lock; /* Protects `status`, which only the thread of the copy changes. */
+    struct mutex lock; /* Protects these copies from the plan, which only its thread changes. */
     struct copy_status status;
+    struct intervals missing, remaining;
 };
-
-static int64_t running_ms(const struct sample_copy *copy)
-{
-    return clock_mono().ms - copy->started.ms;
-}
 
 static void assign_periods(struct intervals *to, const struct intervals *from)
 {
@@ -103,7 +72,7 @@ static void assign_periods(struct intervals *to, const struct intervals *from)
         intervals_add(to, from->v[i]);
 }
 
-/* Sets the shard and the replica of this server. Returns false before its first configuration. */
+/* Sets the identity and the time of this server. Returns false before its first configuration. */
 static bool identify(const struct sample_copy *copy, struct copy_state *state)
 {
     const struct process *process = copy->options.process;
@@ -115,14 +84,15 @@ static bool identify(const struct sample_copy *copy, struct copy_state *state)
         labels_without(&arena, external, process->options->query.replica_labels);
     state->shard = labels_fingerprint(shared) + (uint64_t)process->options->cluster.shard;
     state->replica = labels_fingerprint(external);
+    state->now = clock_wall_ms();
     arena_deinit(&arena);
     return is_configured;
 }
 
-/* Accounts for one message on either side, and fails if memory is short. Pages of blocks that are
- * read only for the copy leave the process again. *unevicted_bytes starts at 0. */
-static bool limit_memory(const struct sample_copy *copy, size_t message_bytes,
-                         size_t *unevicted_bytes, struct err *err)
+/* Accounts for one message on either side, and returns false if memory is short. Pages of blocks
+ * that are read only for the copy leave the process again. *unevicted_bytes starts at 0. */
+static bool has_memory_for(const struct sample_copy *copy, size_t message_bytes,
+                           size_t *unevicted_bytes)
 {
     *unevicted_bytes += message_bytes;
     if (*unevicted_bytes >= EVICT_BYTES) {
@@ -130,8 +100,7 @@ static bool limit_memory(const struct sample_copy *copy, size_t message_bytes,
         tsdb_evict_block_pages(copy->options.db);
     }
     return memory_check(copy->options.process->memory, MEMORY_SMALL, message_bytes,
-                        message_bytes) == MEMORY_GRANT ||
-           err_set(err, ERR_LIMIT, "memory is short");
+                        message_bytes) == MEMORY_GRANT;
 }
 
 /* ---- Serving peers ---- */
@@ -146,28 +115,37 @@ struct served_call {
 static bool send_to_peer(void *arg, struct str message, struct err *err)
 {
     struct served_call *call = arg;
-    return limit_memory(call->copy, message.n, &call->unevicted_bytes, err) &&
-           (call->send(call->arg, message) || err_set(err, ERR_CANCELLED, "the client has gone"));
+    if (!has_memory_for(call->copy, message.n, &call->unevicted_bytes))
+        return err_set(err, ERR_LIMIT, "memory is short");
+    return call->send(call->arg, message) || err_set(err, ERR_CANCELLED, "the client has gone");
 }
 
 bool sample_copy_serve(struct sample_copy *copy, struct str request, store_send *send, void *arg,
                        struct err *err)
 {
     struct storage *storage = tsdb_storage(copy->options.db);
-    struct copy_state state = { .now = clock_wall_ms() };
+    struct copy_state state = { 0 };
     if (!identify(copy, &state))
         return err_set(err, ERR_UNAVAILABLE, "the server is starting");
 
     mutex_lock(&copy->lock);
-    assign_periods(&state.missing, &copy->status.missing);
+    assign_periods(&state.missing, &copy->missing);
     state.is_waiting = copy->status.is_waiting;
+    if (copy->status.recent != COPY_RECENT_AWAITED && copy->status.covered_rules == 0)
+        state.rules = rules_thread_hash(copy->rules);
     mutex_unlock(&copy->lock);
     if (!storage_start_time(storage, &state.oldest))
         state.oldest = INT64_MAX;
 
+    struct buf targets = { 0 };
+    if (request.n > 0)
+        staleness_service_encode_targets(copy->staleness, &targets);
+    state.targets = buf_view(&targets);
+
     struct served_call call = { .copy = copy, .send = send, .arg = arg };
     const bool ok = copy_serve(storage, &state, request, send_to_peer, &call, err);
     intervals_deinit(&state.missing);
+    buf_deinit(&targets);
     if (request.n > 0)
         malloc_trim(0);
     return ok;
@@ -203,7 +181,6 @@ static void record_start(struct sample_copy *copy, const struct config *config)
     struct err err = { 0 };
     if (!fs_read_file(process->fs, periods_path(copy), FILE_BYTES_MAX, &copy->saved, &err))
         buf_reset(&copy->saved); /* The file does not exist at the first start. */
-    copy_periods_decode(buf_view(&copy->saved), &copy->plan.missing);
 
     /* Each target is scraped within one interval after its discovery. */
     int64_t interval_ms = 0;
@@ -218,12 +195,17 @@ static void record_start(struct sample_copy *copy, const struct config *config)
     interval_ms = max_i64(interval_ms, config->global.prometheus.evaluation_interval_ms);
     copy->context_ms = max_i64(2 * interval_ms, CONTEXT_MS_MIN);
 
-    const wall_ms now = copy->plan.started_at;
-    const wall_ms newest = min_i64(tsdb_end_time(copy->options.db), now);
-    const wall_ms end = now + min_i64(first_scrapes_ms, AFTER_START_MS_MAX);
-    intervals_add(&copy->plan.missing,
-                  (struct interval){ max_i64(newest, interval_ms) - interval_ms, end });
-    copy->plan.deferred = (struct interval){ now - BEFORE_START_MS, end };
+    const struct copy_start start = {
+        .at = clock_wall_ms(),
+        .mono = clock_mono(),
+        .newest_sample = tsdb_end_time(copy->options.db),
+        .has_peers = gossip_options_have_peers(process->options),
+        .interval_ms = interval_ms,
+        .first_scrapes_ms = first_scrapes_ms,
+        .recent_window_ms = tsdb_block_range_ms(copy->options.db, /*compactions=*/0),
+        .old_window_ms = tsdb_block_range_ms(copy->options.db, OLD_WINDOW_COMPACTIONS),
+    };
+    copy_plan_init(&copy->plan, &start, buf_view(&copy->saved));
     if (!save_periods(copy, &err))
         log_warn("Failed to record the period that this replica has missed", LOG_ERR(&err));
 }
@@ -265,47 +247,29 @@ static bool receive_state(struct sample_copy *copy, struct copy_peer *peer, stru
     if (!copy_state_decode(message, &peer->state, err))
         return false;
 
-    const bool is_replica = peer->state.shard == own.shard && peer->state.replica != own.replica;
-    if (!is_replica && peer->kind != COPY_PEER_OTHER)
+    const enum copy_peer_kind before = peer->kind;
+    const bool ok =
+        copy_plan_peer_answered(&copy->plan, clock_mono(), peer, &own, requested_at, err);
+    if (peer->kind == COPY_PEER_UNSUITABLE && before != peer->kind)
         log_warn("Not copying samples from a peer; its external labels must differ in the replica "
                  "label, and only in that",
                  LOG_STR("peer", buf_view(&peer->host)));
-    peer->kind = is_replica ? COPY_PEER_REPLICA : COPY_PEER_OTHER;
-
-    /* Shifted samples would make counters jump. */
-    if (peer->state.now < requested_at - CLOCK_TOLERANCE_MS ||
-        peer->state.now > clock_wall_ms() + CLOCK_TOLERANCE_MS)
-        return err_set(err, ERR_INVALID, "the clocks differ by more than five seconds");
-    return true;
+    return ok;
 }
 
-static void record_failure(struct sample_copy *copy, const struct copy_peer *peer, struct err err)
+static void finish_probe(struct sample_copy *copy, struct copy_peer *peer,
+                         struct grpc_request *request, wall_ms requested_at)
 {
-    err_wrap(&err, "copy from %.*s", STR_ARG(buf_view(&peer->host)));
-    mutex_lock(&copy->lock);
-    copy->status.failure = err;
-    mutex_unlock(&copy->lock);
-}
-
-static void probe_peer(struct sample_copy *copy, struct copy_peer *peer)
-{
-    const wall_ms requested_at = clock_wall_ms();
-    struct grpc_request request = request_to(copy, peer);
-    request.timeout_ms = PROBE_TIMEOUT_MS;
-    (void)grpc_request_all(copy->client, &request, 1, &copy->is_stopping);
-
-    struct str rest = buf_view(&request.messages), message = STR_EMPTY;
+    struct str rest = buf_view(&request->messages), message = STR_EMPTY;
     (void)grpc_next(&rest, &message);
-    peer->is_reachable =
-        request.ok && receive_state(copy, peer, message, requested_at, &request.err);
-    if (request.status == GRPC_UNIMPLEMENTED)
-        peer->kind = COPY_PEER_OTHER;
-    else if (!peer->is_reachable)
-        record_failure(copy, peer, request.err);
-    peer->probe_at = mono_add(clock_mono(), peer->is_reachable ? ACTIVE_INTERVAL_MS : RETRY_MS_MIN);
-    buf_deinit(&request.messages);
+    if (request->status == GRPC_UNIMPLEMENTED)
+        peer->kind = COPY_PEER_UNSUITABLE;
+    if (!request->ok || !receive_state(copy, peer, message, requested_at, &request->err))
+        copy_plan_peer_failed(&copy->plan, clock_mono(), peer, &request->err);
+    buf_deinit(&request->messages);
 }
 
+/* Probes the peers that are due, all at once, so that the timeouts do not add up. */
 static void probe_peers(struct sample_copy *copy)
 {
     const struct process *process = copy->options.process;
@@ -318,12 +282,25 @@ static void probe_peers(struct sample_copy *copy)
 
     const struct str_list hosts = process->alerting->replicas(process->alerting->arg, &copy->arena);
     copy_plan_set_members(&copy->plan, clock_mono(), hosts);
+
+    struct copy_peer **due = arena_alloc_array(&copy->arena, hosts.n, sizeof *due);
+    struct grpc_request *requests = arena_alloc_array(&copy->arena, hosts.n, sizeof *requests);
+    size_t count = 0;
     for (size_t i = 0; i < copy->plan.peers_count; i++) {
         struct copy_peer *peer = &copy->plan.peers[i];
-        if (str_list_has(&hosts, buf_view(&peer->host)) &&
-            !mono_before(clock_mono(), peer->probe_at))
-            probe_peer(copy, peer);
+        if (!str_list_has(&hosts, buf_view(&peer->host)) ||
+            mono_before(clock_mono(), peer->probe_at))
+            continue;
+        due[count] = peer;
+        requests[count] = request_to(copy, peer);
+        requests[count++].timeout_ms = PROBE_TIMEOUT_MS;
     }
+
+    const wall_ms requested_at = clock_wall_ms();
+    if (count > 0)
+        (void)grpc_request_all(copy->client, requests, count, &copy->is_stopping);
+    for (size_t i = 0; i < count; i++)
+        finish_probe(copy, due[i], &requests[i], requested_at);
 }
 
 /* ---- Copying a window ---- */
@@ -333,6 +310,7 @@ struct transfer {
     struct copy_peer *peer;
     struct copy_receiver *receiver;
     wall_ms requested_at;
+    struct str targets;          /* The list of the peer, in the arena of the copy. */
     uint64_t retained_bytes_max; /* Retention would delete a larger block at once. */
     size_t messages_count, unevicted_bytes;
 };
@@ -348,25 +326,26 @@ static bool receive_message(void *arg, struct str message, struct err *err)
     struct sample_copy *copy = transfer->copy;
 
     /* The address may belong to another server or another disk by now. */
-    if (transfer->messages_count++ == 0 &&
-        !receive_state(copy, transfer->peer, message, transfer->requested_at, err))
-        return false;
-    if (transfer->peer->kind != COPY_PEER_REPLICA)
-        return err_set(err, ERR_INVALID, "the peer is no longer a replica of this server");
+    if (transfer->messages_count++ == 0) {
+        if (!receive_state(copy, transfer->peer, message, transfer->requested_at, err))
+            return false;
+        transfer->targets = arena_str(&copy->arena, transfer->peer->state.targets);
+    }
 
     struct disk_space disk;
-    if (exceeds_retention(transfer))
-        return err_set(err, ERR_LIMIT, "the samples exceed the size limit of the retention");
-    if (disk_space_measure(copy->options.process->options->tsdb.path, &disk) && disk.is_nearly_full)
-        return err_set(err, ERR_LIMIT, "the local disk is nearly full");
+    const struct copy_shortage shortage = {
+        .retention = exceeds_retention(transfer),
+        .disk = disk_space_measure(copy->options.process->options->tsdb.path, &disk) &&
+                disk.is_nearly_full,
+        .memory = !has_memory_for(copy, message.n, &transfer->unevicted_bytes),
+    };
+    if (!copy_plan_accept_message(&copy->plan, clock_mono(), shortage, err))
+        return false;
 
-    /* Repeating a window that has failed is no progress. */
     mutex_lock(&copy->lock);
-    if (!mono_before(copy->status.failing_since, MONO_NEVER))
-        copy->status.progress_at = clock_mono();
+    copy->status.progress_at = copy->plan.status.progress_at;
     mutex_unlock(&copy->lock);
-    return limit_memory(copy, message.n, &transfer->unevicted_bytes, err) &&
-           copy_receiver_add(transfer->receiver, message, err);
+    return copy_receiver_add(transfer->receiver, message, err);
 }
 
 /* Copies a window into the TSDB, and sets *samples to their number. */
@@ -386,17 +365,31 @@ static bool run_transfer(struct transfer *transfer, struct str message, uint64_t
                       : err_copy(err, &request.err);
 }
 
-/* Copies a window and updates the plan. Returns false after a failure, which it logs. */
-static bool copy_window(struct sample_copy *copy, struct copy_peer *peer, struct interval window)
+static void add_result_names(void *names, const struct rule_view *rule)
+{
+    if (rule->is_alert) {
+        int_map_put(names, STR("ALERTS"), 1);
+        int_map_put(names, STR("ALERTS_FOR_STATE"), 1);
+    } else {
+        int_map_put(names, rule->name, 1);
+    }
+}
+
+/* Copies a window, updates the plan and logs the result. See copy_receiver_options for `names`. */
+static void copy_series(struct sample_copy *copy, struct copy_peer *peer, struct interval window,
+                        const struct int_map *names)
 {
     const wall_ms now = clock_wall_ms();
     const struct copy_receiver_options options = {
         .window = window,
         .gaps = { .context_ms = copy->context_ms,
                   .interval_ms = copy->shortest_interval_ms,
-                  .started_at = copy->plan.started_at,
+                  .started_at = copy->plan.start.at,
                   .now = now },
         .local = tsdb_storage(copy->options.db),
+        .names = names,
+        .report_scrapes = staleness_service_add_scrapes,
+        .arg = copy->staleness,
         .fs = copy->options.process->fs,
         .dir = copy->options.process->options->tsdb.path,
         .ulid = ulid_new(now, &copy->rng),
@@ -429,115 +422,93 @@ static bool copy_window(struct sample_copy *copy, struct copy_peer *peer, struct
     const struct log_field from = LOG_TIME("from", wire_time_from_ms(window.mint));
     const struct log_field to = LOG_TIME("to", wire_time_from_ms(window.maxt));
     if (ok) {
-        copy_plan_copied(&copy->plan, peer, window);
+        if (samples > 0)
+            staleness_service_check_copy(copy->staleness, window.maxt, transfer.targets);
+        copy_plan_copied(&copy->plan, clock_mono(), window);
         log_info("Copied missed samples from a peer", host, from, to, LOG_INT("samples", samples));
     } else if (is_past_retention) {
+        copy_plan_copied(&copy->plan, clock_mono(), window);
         copy_plan_forget_before(&copy->plan, window.maxt + 1);
         log_info("Not copying older samples, because retention by size would delete them", to);
-    } else if (!atomic_load(&copy->is_stopping)) {
-        intervals_add(&peer->failed, window);
-        peer->probe_at = clock_mono();
-        record_failure(copy, peer, err);
-        log_warn("Failed to copy missed samples from a peer", host, from, to, LOG_ERR(&err));
+    } else {
+        copy_plan_window_failed(&copy->plan, clock_mono(), window, &err);
+        if (!atomic_load(&copy->is_stopping))
+            log_warn("Failed to copy missed samples from a peer", host, from, to, LOG_ERR(&err));
     }
 
     /* If this fails, the next start only compares the window again. */
     (void)save_periods(copy, &err);
-    return ok || is_past_retention;
+}
+
+/* Copies all series of a window, or only the results of rules if this server was scraping then. */
+static void copy_window(struct sample_copy *copy, struct copy_peer *peer, struct interval window)
+{
+    if (window.mint <= copy->plan.scraped_at) {
+        copy_series(copy, peer, window, /*names=*/NULL);
+        return;
+    }
+
+    struct int_map names = { 0 };
+    struct rule_list *groups = rules_thread_list(copy->rules);
+    const struct rule_reader reader = { .arg = &names, .rule = add_result_names };
+    for (size_t i = 0; groups && i < groups->n; i++)
+        rule_group_read(groups->v[i], &reader);
+    copy_series(copy, peer, window, &names);
+    int_map_deinit(&names);
+    rule_list_release(groups);
 }
 
 /* ---- The status ---- */
 
-static bool is_finding_members(const struct sample_copy *copy)
+static void log_changes(const struct sample_copy *copy, int64_t remaining_ms)
 {
-    return copy->options.process->options->cluster.peers.n > 0 && copy->plan.peers_count == 0 &&
-           running_ms(copy) < MEMBERS_MS;
+    const struct copy_status *before = &copy->status, *after = &copy->plan.status;
+    if (remaining_ms > 0 && copy->remaining.n == 0)
+        log_info("Copying missed samples from peers", LOG_DUR("remaining", remaining_ms));
+    if (before->is_incomplete && !after->is_incomplete)
+        log_info("No known peer has further samples that this replica has missed",
+                 LOG_INT("peers", copy->plan.peers_count));
+    if (mono_before(after->failing_since, before->failing_since))
+        log_warn("Some missed samples cannot be copied at present", LOG_ERR(&after->failure));
+    if (after->covered_rules && !before->covered_rules)
+        log_info("Rules that read the missed samples wait while a peer evaluates them");
 }
 
-/* Decides whether the rules wait. When they stop, the evaluations that they have skipped become a
- * missing period. */
-static enum recent_samples advance_rules(struct sample_copy *copy, bool should_wait)
+static void publish_status(struct sample_copy *copy)
 {
     struct copy_plan *plan = &copy->plan;
-    const enum recent_samples before = copy->status.recent;
-    const int64_t elapsed_ms = running_ms(copy);
-    const bool may_begin = before == RECENT_SAMPLES_UNKNOWN && elapsed_ms < LATE_MEMBERS_MS;
-    if (before != RECENT_SAMPLES_AWAITED && !may_begin)
-        return before;
-    if (elapsed_ms < RULES_WAIT_MS_MAX && (should_wait || is_finding_members(copy)))
-        return RECENT_SAMPLES_AWAITED;
-    if (intervals_overlap(&plan->missing, plan->started_at, plan->deferred.maxt))
-        return RECENT_SAMPLES_UNKNOWN;
-
-    plan->deferred = (struct interval){ plan->deferred.maxt + 1,
-                                        plan->started_at + min_i64(elapsed_ms, RULES_WAIT_MS_MAX) };
-    intervals_add(&plan->missing, plan->deferred);
-    return RECENT_SAMPLES_COPIED;
-}
-
-/* A failure lasts through its retries, so it may be cleared only after a success or when idle. */
-static void publish_status(struct sample_copy *copy, bool may_clear_failure)
-{
-    struct copy_status *status = &copy->status;
-    struct copy_outlook outlook = copy_plan_outlook(&copy->plan);
-    const enum recent_samples recent = advance_rules(copy, outlook.rules_should_wait);
-    intervals_deinit(&outlook.remaining);
-    outlook = copy_plan_outlook(&copy->plan);
+    const mono_ms now = clock_mono();
+    copy_plan_update(plan, now);
+    copy_plan_check(plan, now);
 
     int64_t remaining_ms = 0;
-    for (size_t i = 0; i < outlook.remaining.n; i++)
-        remaining_ms += outlook.remaining.v[i].maxt - outlook.remaining.v[i].mint + 1;
+    for (size_t i = 0; i < plan->remaining.n; i++)
+        remaining_ms += plan->remaining.v[i].maxt - plan->remaining.v[i].mint + 1;
     atomic_store(copy->options.remaining_ms, remaining_ms);
     gauge_set(&copy->stats.remaining_seconds, (double)remaining_ms / 1000);
-
-    if (remaining_ms > 0 && status->remaining.n == 0)
-        log_info("Copying missed samples from peers", LOG_DUR("remaining", remaining_ms));
-    if (remaining_ms == 0 && status->remaining.n > 0)
-        log_info("No peer has further samples that this replica has missed");
-    if (outlook.is_stuck && !mono_before(status->failing_since, MONO_NEVER))
-        log_warn("Some missed samples cannot be copied at present", LOG_ERR(&status->failure));
+    if (!atomic_load(&copy->is_stopping))
+        log_changes(copy, remaining_ms);
 
     mutex_lock(&copy->lock);
-    assign_periods(&status->missing, &copy->plan.missing);
-    assign_periods(&status->remaining, &outlook.remaining);
-    status->recent = recent;
-    status->is_waiting = recent == RECENT_SAMPLES_AWAITED && outlook.has_complete_source;
-    status->is_incomplete = remaining_ms > 0 || is_finding_members(copy);
-    if (outlook.is_stuck)
-        status->failing_since = mono_min(status->failing_since, clock_mono());
-    else if (may_clear_failure)
-        status->failing_since = MONO_NEVER;
+    assign_periods(&copy->missing, &plan->missing);
+    assign_periods(&copy->remaining, &plan->remaining);
+    copy->status = plan->status;
     mutex_unlock(&copy->lock);
-    intervals_deinit(&outlook.remaining);
 }
 
-enum recent_samples sample_copy_recent_samples(void *arg)
-{
-    struct sample_copy *copy = arg;
-    mutex_lock(&copy->lock);
-    const enum recent_samples recent = copy->status.recent;
-    mutex_unlock(&copy->lock);
-
-    /* The thread of the copy may be blocked when the wait ends. */
-    const bool is_overdue =
-        recent == RECENT_SAMPLES_AWAITED && running_ms(copy) >= RULES_WAIT_MS_MAX;
-    return is_overdue ? RECENT_SAMPLES_UNKNOWN : recent;
-}
-
-bool sample_copy_delays_readiness(struct sample_copy *copy)
+struct copy_status sample_copy_status(struct sample_copy *copy)
 {
     mutex_lock(&copy->lock);
-    const bool delays = copy->status.is_incomplete &&
-                        clock_mono().ms - copy->status.progress_at.ms < READINESS_STALL_MS;
+    const struct copy_status status = copy->status;
     mutex_unlock(&copy->lock);
-    return delays;
+    return status;
 }
 
 struct str sample_copy_describe_failure(struct sample_copy *copy, struct arena *arena)
 {
     struct buf text = { 0 };
     mutex_lock(&copy->lock);
-    if (!mono_before(clock_mono(), mono_add(copy->status.failing_since, FAILURE_ALERT_MS))) {
+    if (copy_status_is_failing(&copy->status, clock_mono())) {
         buf_c(&text, "This replica lacks samples that a peer may have. Do not delete another disk. "
                      "The last error was: ");
         utf8_append_valid(&text, err_text(&copy->status.failure));
@@ -548,26 +519,11 @@ struct str sample_copy_describe_failure(struct sample_copy *copy, struct arena *
 
 /* ---- The thread ---- */
 
-/* Returns the next window like copy_plan_next(). If only failed ones are left, they are retried
- * with a backoff. */
-static struct copy_peer *next_window(struct sample_copy *copy, struct interval *window)
-{
-    struct copy_peer *peer = copy_plan_next(&copy->plan, window);
-    if (peer || mono_before(clock_mono(), copy->retry_at))
-        return peer;
-
-    for (size_t i = 0; i < copy->plan.peers_count; i++)
-        copy->plan.peers[i].failed.n = 0;
-    peer = copy_plan_next(&copy->plan, window);
-    copy->retry_ms = peer ? min_i64(2 * copy->retry_ms, RETRY_MS_MAX) : RETRY_MS_MIN;
-    return peer;
-}
-
 static int64_t run_copy(void *arg)
 {
     struct sample_copy *copy = arg;
     if (atomic_load(&copy->is_stopping) || !identify(copy, &(struct copy_state){ 0 }))
-        return ACTIVE_INTERVAL_MS;
+        return CONFIG_POLL_MS;
 
     arena_reset(&copy->arena);
     const int64_t retention_ms = atomic_load(copy->options.retention_ms);
@@ -576,19 +532,15 @@ static int64_t run_copy(void *arg)
     probe_peers(copy);
 
     struct interval window;
-    struct copy_peer *peer = next_window(copy, &window);
-    publish_status(copy, /*may_clear_failure=*/!peer);
-    if (peer) {
-        const bool ok = copy_window(copy, peer, window);
-        if (!ok)
-            copy->retry_at = mono_add(clock_mono(), copy->retry_ms);
-        publish_status(copy, /*may_clear_failure=*/ok);
-        return 0;
-    }
+    copy->plan.rules = rules_thread_hash(copy->rules);
+    struct copy_peer *peer = copy_plan_next(&copy->plan, clock_mono(), &window);
+    publish_status(copy);
+    if (!peer)
+        return copy_plan_pause_ms(&copy->plan, clock_mono());
 
-    if (copy->plan.missing.n == 0)
-        return PERIODIC_SUSPEND;
-    return running_ms(copy) < RULES_WAIT_MS_MAX ? ACTIVE_INTERVAL_MS : IDLE_INTERVAL_MS;
+    copy_window(copy, peer, window);
+    publish_status(copy);
+    return 0;
 }
 
 /* ---- The warning for queries ---- */
@@ -603,7 +555,7 @@ static bool open_querier(struct storage *storage, struct arena *arena, int64_t m
 {
     struct sample_copy *copy = copy_of(storage);
     mutex_lock(&copy->lock);
-    const bool is_incomplete = intervals_overlap(&copy->status.remaining, mint, maxt);
+    const bool is_incomplete = intervals_overlap(&copy->remaining, mint, maxt);
     mutex_unlock(&copy->lock);
 
     if (!storage_querier(copy->options.queried, arena, mint, maxt, out, err))
@@ -643,8 +595,8 @@ bool sample_copy_is_enabled(const struct process *process)
            !process->options->agent.enabled;
 }
 
-bool sample_copy_start(const struct sample_copy_options *options, struct sample_copy **out,
-                       struct err *err)
+bool sample_copy_open(const struct sample_copy_options *options, struct sample_copy **out,
+                      struct err *err)
 {
     const struct process *process = options->process;
     struct sample_copy *copy = MEM_NEW(struct sample_copy);
@@ -652,15 +604,8 @@ bool sample_copy_start(const struct sample_copy_options *options, struct sample_
     *copy = (struct sample_copy){
         .storage = { &storage_ops },
         .options = *options,
-        .started = clock_mono(),
-        .plan = { .started_at = clock_wall_ms(),
-                  .recent_window_ms = tsdb_block_range_ms(options->db, /*compactions=*/0),
-                  .old_window_ms = tsdb_block_range_ms(options->db, OLD_WINDOW_COMPACTIONS) },
         .client = grpc_client_new(),
-        .retry_ms = RETRY_MS_MIN,
-        .status = { .progress_at = clock_mono(), .failing_since = MONO_NEVER },
     };
-    err_set(&copy->status.failure, ERR_UNAVAILABLE, "the peer has left the cluster");
     mutex_init(&copy->lock);
     arena_init(&copy->arena, ARENA_NO_LIMIT);
     rng_seed(&copy->rng, ~process->seed); /* The TSDB names its blocks from the seed itself. */
@@ -675,24 +620,37 @@ bool sample_copy_start(const struct sample_copy_options *options, struct sample_
     }
 
     record_start(copy, options->config);
-    publish_status(copy, /*may_clear_failure=*/true);
+    publish_status(copy);
     return matcher_init(&copy->not_loopback, MATCH_NRE, STR("instance"), STR(LOOPBACK_PATTERN),
-                        err) &&
-           periodic_task_start(&copy->task, "sample-copy", run_copy, copy, err);
+                        err);
+}
+
+bool sample_copy_start(struct sample_copy *copy, struct rules_thread *rules,
+                       struct staleness_service *staleness, struct err *err)
+{
+    copy->rules = rules;
+    copy->staleness = staleness;
+    return periodic_task_start(&copy->task, "sample-copy", run_copy, copy, err);
+}
+
+void sample_copy_stop(struct sample_copy *copy)
+{
+    if (!copy)
+        return;
+    atomic_store(&copy->is_stopping, true);
+    periodic_task_stop(&copy->task);
 }
 
 void sample_copy_free(struct sample_copy *copy)
 {
     if (!copy)
         return;
-    atomic_store(&copy->is_stopping, true);
-    periodic_task_stop(&copy->task);
     grpc_client_free(copy->client);
     tls_client_release(copy->tls);
     matcher_deinit(&copy->not_loopback);
     copy_plan_deinit(&copy->plan);
-    intervals_deinit(&copy->status.missing);
-    intervals_deinit(&copy->status.remaining);
+    intervals_deinit(&copy->missing);
+    intervals_deinit(&copy->remaining);
     buf_deinit(&copy->saved);
     arena_deinit(&copy->arena);
     mutex_deinit(&copy->lock);

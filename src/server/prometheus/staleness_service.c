@@ -18,7 +18,9 @@ enum {
 struct staleness_service {
     struct fs *fs;
     struct scrape_pools *pools;
+    int64_t lookback_ms;
     struct periodic_task task;
+    atomic_uint checked_copies;
     atomic_bool is_configured; /* Until then, all jobs would seem to have been removed. */
     _Atomic enum scrape_progress progress;
 
@@ -40,7 +42,7 @@ static void check_targets(struct staleness_service *service)
     mutex_unlock(&service->lock);
 }
 
-static void encode_targets(struct staleness_service *service, struct buf *out)
+void staleness_service_encode_targets(struct staleness_service *service, struct buf *out)
 {
     mutex_lock(&service->lock);
     restart_staleness_encode_targets(service->staleness, out);
@@ -51,7 +53,7 @@ static void save_targets(struct staleness_service *service)
 {
     struct buf list = { 0 };
     struct err err = { 0 };
-    encode_targets(service, &list);
+    staleness_service_encode_targets(service, &list);
     const bool ok = str_eq(buf_view(&list), buf_view(&service->saved)) ||
                     fs_replace_file(service->fs, buf_view(&service->path), buf_view(&list), &err);
     if (ok) {
@@ -87,6 +89,32 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
         service->is_configured = true;
 }
 
+void staleness_service_add_scrapes(void *arg, struct labels up, const wall_ms *times, size_t count)
+{
+    struct staleness_service *service = arg;
+    mutex_lock(&service->lock);
+    restart_staleness_add_scrapes(service->staleness, up, times, count);
+    mutex_unlock(&service->lock);
+}
+
+void staleness_service_check_copy(struct staleness_service *service, wall_ms newest,
+                                  struct str targets)
+{
+    if (newest < clock_wall_ms() - service->lookback_ms)
+        return;
+
+    mutex_lock(&service->lock);
+    restart_staleness_add_targets(service->staleness, targets);
+    mutex_unlock(&service->lock);
+    check_targets(service);
+    service->checked_copies++;
+}
+
+unsigned staleness_service_checked_copies(const struct staleness_service *service)
+{
+    return service->checked_copies;
+}
+
 enum scrape_progress staleness_service_progress(const struct staleness_service *service)
 {
     return service->progress;
@@ -102,6 +130,7 @@ bool staleness_service_start(const struct process *process, struct storage *stor
     *out = service;
     service->fs = process->fs;
     service->pools = pools;
+    service->lookback_ms = lookback_ms;
     service->busy_until = mono_add(clock_mono(), lookback_ms);
     service->staleness = restart_staleness_new(storage, clock_wall_ms(), lookback_ms);
     mutex_init(&service->lock);

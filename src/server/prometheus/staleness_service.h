@@ -15,6 +15,20 @@ MUST_CHECK bool staleness_service_start(const struct process *process, struct st
                                         struct scrape_pools *pools, struct staleness_service **out,
                                         struct err *err);
 
+/* Appends the list of targets, for a peer. */
+void staleness_service_encode_targets(struct staleness_service *service, struct buf *out);
+
+/* Implements copy_receiver_options.report_scrapes. `arg` is the service. */
+void staleness_service_add_scrapes(void *arg, struct labels up, const wall_ms *times, size_t count);
+
+/* Writes the markers that are due after samples up to `newest` have been copied from a peer, whose
+ * list of targets is given. */
+void staleness_service_check_copy(struct staleness_service *service, wall_ms newest,
+                                  struct str targets);
+
+/* Returns how many copies were recent enough to be checked, without waiting. */
+unsigned staleness_service_checked_copies(const struct staleness_service *service);
+
 /* Returns the result of the last check, without waiting. */
 enum scrape_progress staleness_service_progress(const struct staleness_service *service);
 

@@ -372,13 +372,9 @@ static uint64_t hash_common_labels(const struct alert_delivery_options *options,
     return hash;
 }
 
-void alert_delivery_report_rules(struct alert_delivery *delivery, const struct config *config,
-                                 const struct rule_list *groups)
+uint64_t alert_delivery_report_rules(struct alert_delivery *delivery, const struct config *config,
+                                     const struct rule_list *groups)
 {
-    const struct alerting_link *link = delivery->options.alerting;
-    if (!link)
-        return;
-
     struct rules_digest digest = { 0 };
     const struct rule_reader reader = { .arg = &digest,
                                         .group = digest_group,
@@ -392,9 +388,13 @@ void alert_delivery_report_rules(struct alert_delivery *delivery, const struct c
     }
 
     /* The lowest bit is set because a hash of 0 means that a replica evaluates no rules. */
-    link->set_rules(link->arg, sum | 1, digest.count,
-                    hash_common_labels(&delivery->options, config, groups));
+    const uint64_t hash = sum | 1;
+    const struct alerting_link *link = delivery->options.alerting;
+    if (link)
+        link->set_rules(link->arg, hash, digest.count,
+                        hash_common_labels(&delivery->options, config, groups));
     buf_deinit(&digest.text);
+    return digest.count > 0 ? hash : 0;
 }
 
 /* ---- discovered Alertmanagers ---- */

@@ -70,9 +70,9 @@ void alert_delivery_set_groups(struct alert_delivery *delivery, const struct rul
 /* Reports a hash of the loaded rules and their number to the Alertmanager component, if there is
  * one, so that replicas can be compared. The hash does not depend on the names or the order of the
  * rule files. A second hash covers the external labels of `config` that remain on the alerts after
- * relabeling. It may be called on any thread. */
-void alert_delivery_report_rules(struct alert_delivery *delivery, const struct config *config,
-                                 const struct rule_list *groups);
+ * relabeling. Returns the first hash, or 0 if there is no rule. It may be called on any thread. */
+uint64_t alert_delivery_report_rules(struct alert_delivery *delivery, const struct config *config,
+                                     const struct rule_list *groups);
 
 /* Copies the URLs of the active and dropped Alertmanagers into the arena. May be called on any
  * thread. */

@@ -21,6 +21,8 @@
 #include "server/services/alert_delivery.h"
 #include "server/services/rules_load.h"
 
+enum { SKIPS_VALID_MS = 5000 };
+
 struct rules_thread {
     struct rules_thread_options options;
     wall_ms started_at;
@@ -34,6 +36,9 @@ struct rules_thread {
     const struct config *config; /* The active configuration. */
     size_t evaluations_count;    /* Evaluations that have not ended. */
     atomic_bool stopping;
+    _Atomic uint64_t hash;
+    struct storage_progress progress;
+    mono_ms skips_expire_at; /* The rules to skip are chosen again then, as their ranges move on. */
 
     struct mutex lock; /* Protects the next two fields and evaluation.workers. Rank: leaf. */
     struct rule_list *list;
@@ -291,13 +296,6 @@ static void add_worker(struct evaluation *evaluation)
 
 static void evaluation_done(void *arg);
 
-static enum recent_samples recent_samples(const struct rules_thread *rules)
-{
-    const struct rules_thread_options *options = &rules->options;
-    return options->recent_samples ? options->recent_samples(options->recent_samples_arg)
-                                   : RECENT_SAMPLES_UNKNOWN;
-}
-
 /* Returns the environment for the active configuration. Each worker adds `arg` and a stop flag. */
 static struct rule_env env_of(const struct rules_thread *rules)
 {
@@ -318,7 +316,8 @@ static struct rule_env env_of(const struct rules_thread *rules)
         .resend_ms = rules->options.resend_ms,
         .outage_tolerance_ms = rules->options.outage_tolerance_ms,
         .grace_ms = rules->options.grace_ms,
-        .restores_at_once = recent_samples(rules) == RECENT_SAMPLES_COPIED,
+        .restores_at_once = rules->progress.has_recent,
+        .leftovers_round = rules->progress.leftovers_round,
         .started_at = rules->started_at,
         .short_restart_ms = rules->options.short_restart_ms,
         .missing_data_grace_ms = rules->options.missing_data_grace_ms,
@@ -355,6 +354,24 @@ static void submit_work(struct rules_thread *rules, const struct rule_work *work
     add_worker(evaluation);
 }
 
+/* Skips the evaluations whose samples are still being copied. */
+static void follow_storage(struct rules_thread *rules, rule_time now)
+{
+    const wall_ms awaited_before = rules->progress.awaited_history;
+    rules->progress = rules->options.get_progress(rules->options.progress_arg);
+    if (rules->progress.awaits_recent)
+        rule_manager_skip_due(rules->manager, now);
+
+    const wall_ms awaited = rules->progress.awaited_history;
+    const bool is_expired = !mono_before(loop_now(rules->loop), rules->skips_expire_at);
+    if (awaited == awaited_before && (awaited == INT64_MIN || !is_expired))
+        return;
+
+    const struct rule_env env = env_of(rules);
+    rule_groups_await_history(rules->list->v, rules->list->n, &env, now, awaited);
+    rules->skips_expire_at = mono_add(loop_now(rules->loop), SKIPS_VALID_MS);
+}
+
 /* Submits all work that is due and sets the timer for the next deadline. */
 static void run_schedule(void *arg)
 {
@@ -364,8 +381,8 @@ static void run_schedule(void *arg)
         return;
 
     const rule_time began = now_ns();
-    if (recent_samples(rules) == RECENT_SAMPLES_AWAITED)
-        rule_manager_skip_due(rules->manager, began);
+    if (rules->options.get_progress)
+        follow_storage(rules, began);
     while (rule_manager_next(rules->manager, began, &work))
         submit_work(rules, &work);
 
@@ -453,13 +470,15 @@ static void apply_groups(struct rules_thread *rules)
     mutex_unlock(&rules->lock);
     rule_list_release(old);
     config_release(old_config);
+    rules->skips_expire_at = loop_now(rules->loop);
 
     const struct rule_env env = env_of(rules);
     for (size_t i = 0; rules->options.retention_ms && i < rules->list->n; i++)
         rule_group_check_retention(rules->list->v[i], &env, now_ns(), *rules->options.retention_ms);
 
     if (rules->options.delivery)
-        alert_delivery_report_rules(rules->options.delivery, rules->config, rules->list);
+        rules->hash =
+            alert_delivery_report_rules(rules->options.delivery, rules->config, rules->list);
 
     /* The groups of a skipped file would count as removed, and their alerts would be resolved. */
     if (rules->options.delivery && !rules->has_skipped_files)
@@ -521,6 +540,11 @@ struct rule_list *rules_thread_list(void *rules_thread)
     struct rule_list *list = rules->list ? rule_list_retain(rules->list) : NULL;
     mutex_unlock(&rules->lock);
     return list;
+}
+
+uint64_t rules_thread_hash(const struct rules_thread *rules)
+{
+    return rules->hash;
 }
 
 struct str rules_thread_describe_delay(struct rules_thread *rules, struct arena *a)

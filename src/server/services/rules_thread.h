@@ -11,17 +11,19 @@
 #include "server/services/api_queries.h"
 
 struct rules_thread;
-/* Whether a starting replica has the samples up to the present. */
-enum recent_samples {
-    RECENT_SAMPLES_UNKNOWN,
-    RECENT_SAMPLES_AWAITED, /* They are being copied from a peer, so evaluations are skipped. */
-    RECENT_SAMPLES_COPIED,  /* They include the peer's rule results and alert states. */
+
+/* How far the storage of a restarted server has caught up. */
+struct storage_progress {
+    bool awaits_recent; /* The recent samples are being copied, so no rule is evaluated. */
+    bool has_recent;    /* They have been, including the peer's rule results and alert states. */
+    wall_ms awaited_history;  /* See `until` of rule_groups_await_history(). */
+    unsigned leftovers_round; /* See struct rule_env. */
 };
 
 struct rules_thread_options {
     /* May be NULL. It is called on the rules thread and must not block. */
-    enum recent_samples (*recent_samples)(void *arg);
-    void *recent_samples_arg;
+    struct storage_progress (*get_progress)(void *arg);
+    void *progress_arg;
 
     struct fs *fs; /* Reads the rule files, on the main thread. */
     struct reload *reload;
@@ -76,6 +78,9 @@ MUST_CHECK struct rules_thread *rules_thread_start(const struct rules_thread_opt
 /* Returns the active groups, which the caller must release, or NULL before the first configuration.
  * May be called on any thread. */
 struct rule_list *rules_thread_list(void *rules_thread);
+
+/* Returns a hash of the active rules, or 0 if there is none. May be called on any thread. */
+uint64_t rules_thread_hash(const struct rules_thread *rules);
 
 /* Describes the groups that are behind their schedule, in the arena. The text is empty if there are
  * none. May be called on any thread. */

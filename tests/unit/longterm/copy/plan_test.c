@@ -19,11 +19,13 @@ static const struct str hosts[] = { STR_INIT("a"), STR_INIT("b") };
 /* Returns the plan of a replica with an empty disk. Its two peers have had all samples since 0. */
 static struct copy_plan plan_at(wall_ms now)
 {
-    struct copy_plan plan = { .deferred = { START - MINUTE, SCRAPED },
-                              .started_at = START,
-                              .recent_window_ms = 2 * HOUR,
-                              .old_window_ms = 18 * HOUR };
-    intervals_add(&plan.missing, (struct interval){ 0, SCRAPED });
+    const struct copy_start start = { .at = START,
+                                      .newest_sample = INT64_MIN,
+                                      .first_scrapes_ms = SCRAPED - START,
+                                      .recent_window_ms = 2 * HOUR,
+                                      .old_window_ms = 18 * HOUR };
+    struct copy_plan plan;
+    copy_plan_init(&plan, &start, STR_EMPTY);
     copy_plan_set_members(&plan, (mono_ms){ 0 }, (struct str_list){ hosts, 2 });
     for (size_t i = 0; i < 2; i++) {
         plan.peers[i].kind = COPY_PEER_REPLICA;
@@ -36,17 +38,22 @@ static struct copy_plan plan_at(wall_ms now)
 static void expect_copy(struct copy_plan *plan, size_t peer, int64_t mint, int64_t maxt)
 {
     struct interval window;
-    assert_ptr_equal(copy_plan_next(plan, &window), &plan->peers[peer]);
+    assert_ptr_equal(copy_plan_next(plan, (mono_ms){ 0 }, &window), &plan->peers[peer]);
     assert_int_equal(window.mint, mint);
     assert_int_equal(window.maxt, maxt);
-    copy_plan_copied(plan, &plan->peers[peer], window);
+    copy_plan_copied(plan, (mono_ms){ 0 }, window);
 }
 
-static struct copy_outlook flags_of(const struct copy_plan *plan)
+static bool rules_wait(struct copy_plan *plan)
 {
-    struct copy_outlook outlook = copy_plan_outlook(plan);
-    intervals_deinit(&outlook.remaining);
-    return outlook;
+    copy_plan_update(plan, (mono_ms){ 0 });
+    return copy_status_recent(&plan->status, (mono_ms){ 0 }) == COPY_RECENT_AWAITED;
+}
+
+static bool is_stuck(struct copy_plan *plan)
+{
+    copy_plan_update(plan, (mono_ms){ 0 });
+    return copy_status_is_failing(&plan->status, (mono_ms){ HOUR });
 }
 
 static void windows_are_aligned_and_newest_first(void **state)
@@ -61,9 +68,9 @@ static void windows_are_aligned_and_newest_first(void **state)
     plan.peers[0].state.now = SCRAPED + COPY_COMMIT_MS;
     expect_copy(&plan, 0, START - MINUTE, SCRAPED);
     expect_copy(&plan, 0, 18 * HOUR, 36 * HOUR - 1);
-    assert_true(flags_of(&plan).rules_should_wait);
+    assert_true(rules_wait(&plan));
     expect_copy(&plan, 0, 0, 18 * HOUR - 1);
-    assert_false(flags_of(&plan).rules_should_wait);
+    assert_false(rules_wait(&plan));
     assert_int_equal(plan.missing.n, 0);
     copy_plan_deinit(&plan);
 }
@@ -73,13 +80,13 @@ static void replicas_that_start_together_do_not_wait(void **state)
     (void)state;
     struct copy_plan plan = plan_at(START);
     copy_plan_forget_before(&plan, START - 30000);
-    assert_true(flags_of(&plan).rules_should_wait);
+    assert_true(rules_wait(&plan));
 
     for (size_t i = 0; i < 2; i++)
         intervals_add(&plan.peers[i].state.missing,
                       (struct interval){ START - 31000, SCRAPED - 1000 });
-    assert_false(flags_of(&plan).rules_should_wait);
-    assert_false(flags_of(&plan).is_stuck);
+    assert_false(rules_wait(&plan));
+    assert_false(is_stuck(&plan));
     copy_plan_deinit(&plan);
 }
 
@@ -88,7 +95,7 @@ static void rules_do_not_wait_for_a_waiting_peer(void **state)
     (void)state;
     struct copy_plan plan = plan_at(START);
     plan.peers[0].state.is_waiting = plan.peers[1].state.is_waiting = true;
-    assert_false(flags_of(&plan).rules_should_wait);
+    assert_false(rules_wait(&plan));
     copy_plan_deinit(&plan);
 }
 
@@ -97,11 +104,11 @@ static void window_that_fails_everywhere_does_not_block_older_ones(void **state)
     (void)state;
     struct copy_plan plan = plan_at(START);
     intervals_add(&plan.peers[0].failed, (struct interval){ 46 * HOUR, START });
-    assert_false(flags_of(&plan).is_stuck);
+    assert_false(is_stuck(&plan));
     expect_copy(&plan, 1, 48 * HOUR, START - MINUTE - 1);
 
     intervals_add(&plan.peers[1].failed, (struct interval){ 46 * HOUR, START });
-    assert_true(flags_of(&plan).is_stuck);
+    assert_true(is_stuck(&plan));
     expect_copy(&plan, 0, 44 * HOUR, 46 * HOUR - 1);
     copy_plan_deinit(&plan);
 }
@@ -111,11 +118,11 @@ static void lost_peers_are_reported_for_15_minutes(void **state)
     (void)state;
     struct copy_plan plan = plan_at(START);
     copy_plan_set_members(&plan, (mono_ms){ 14 * MINUTE }, (struct str_list){ 0 });
-    assert_true(flags_of(&plan).is_stuck);
-    assert_false(flags_of(&plan).rules_should_wait);
+    assert_true(is_stuck(&plan));
+    assert_false(rules_wait(&plan));
 
     copy_plan_set_members(&plan, (mono_ms){ 16 * MINUTE }, (struct str_list){ 0 });
-    assert_false(flags_of(&plan).is_stuck);
+    assert_false(is_stuck(&plan));
     assert_true(intervals_contain(&plan.missing, 0, SCRAPED));
     copy_plan_deinit(&plan);
 }
@@ -141,16 +148,15 @@ static void only_what_all_peers_lack_stays_missing(void **state)
         }
 
         struct interval window;
-        struct copy_peer *peer;
-        for (size_t windows = 0; (peer = copy_plan_next(&plan, &window)) != NULL; windows++) {
+        for (size_t windows = 0; copy_plan_next(&plan, (mono_ms){ 0 }, &window); windows++) {
             assert_true(windows < 100);
-            copy_plan_copied(&plan, peer, window);
+            copy_plan_copied(&plan, (mono_ms){ 0 }, window);
         }
 
         for (wall_ms t = 0; t <= START; t += MINUTE)
             assert_int_equal(intervals_overlap(&plan.missing, t, t),
                              lacks(&plan.peers[0], t) && lacks(&plan.peers[1], t));
-        assert_false(flags_of(&plan).rules_should_wait || flags_of(&plan).is_stuck);
+        assert_false(rules_wait(&plan) || is_stuck(&plan));
         copy_plan_deinit(&plan);
     }
 }

@@ -1,0 +1,99 @@
+/* Ends the series of a recording rule that disappeared around a restart. The series cache knows
+ * only what this process has written. See docs/developers/internals/restart-staleness.md.
+ *
+ * A leftover has the rule's name, and its last sample has the time of an earlier evaluation. So do
+ * the series of a sibling rule, and those federated from a server with the same rule file. A series
+ * is therefore ended only if the rule's expression yields it for that time. */
+#include "rules/rules_int.h"
+
+#include "model/storage/newest.h"
+
+/* Each time costs a query. Leftovers end at the last evaluation of a process or a copied window. */
+enum { TIMES_MAX = 8 };
+
+struct leftovers {
+    struct int_map64 last_at; /* Maps the key of a series to the time of its last sample. */
+    wall_ms times[TIMES_MAX];
+    size_t times_count;
+};
+
+static uint64_t key_of(struct rule_eval *eval, struct labels labels)
+{
+    return series_key_of(&eval->scratch, eval->group->spec.seed, labels).a;
+}
+
+static void add_leftover(struct leftovers *leftovers, uint64_t key, wall_ms time)
+{
+    int_map64_put(&leftovers->last_at, key, (uint64_t)time);
+    for (size_t i = 0; i < leftovers->times_count; i++)
+        if (leftovers->times[i] == time)
+            return;
+    if (leftovers->times_count < TIMES_MAX)
+        leftovers->times[leftovers->times_count++] = time;
+}
+
+static void find_leftovers(struct rule_eval *eval, struct querier *querier, struct leftovers *out)
+{
+    struct matcher name = { .op = MATCH_EQ,
+                            .name = STR("__name__"),
+                            .value = eval->rule->spec.name };
+    const struct matchers matchers = { &name, 1 };
+    const struct select_hints hints = { .unsorted = true };
+    struct err ignored = { 0 };
+    struct series_set *set;
+    if (!querier_select(querier, &matchers, &hints, &set, &ignored))
+        return;
+
+    struct columns samples = { 0 };
+    struct series *series;
+    set->may_reuse = true;
+    while (series_set_next(set, &series, &ignored) && series) {
+        columns_reset(&samples);
+        if (!series_read(series, querier->mint, querier->maxt, &samples, &ignored))
+            continue;
+        const struct newest_samples newest = columns_newest(&samples);
+        const int64_t age_ms = eval->query_ms - newest.last_at;
+        if (newest.is_live && age_ms > 0 && age_ms % eval->group->spec.interval_ms == 0)
+            add_leftover(out, key_of(eval, series->labels), newest.last_at);
+    }
+    columns_deinit(&samples);
+}
+
+/* Ends the leftovers whose last sample the rule has produced at `time`. */
+static void end_own_series(struct rule_eval *eval, const struct leftovers *leftovers, wall_ms time)
+{
+    const struct append_options options = { .discard_out_of_order = true, .may_be_rejected = true };
+    struct err ignored = { 0 };
+    struct promql_result *result = NULL;
+    struct rule_elements elements;
+    struct appender *appender;
+    if (rule_query(eval, eval->rule->expr, time, &result, &elements, &ignored) &&
+        storage_appender(eval->env->local_storage, &options, &appender, &ignored)) {
+        for (size_t i = 0; i < elements.n; i++) {
+            const struct labels labels = rule_recorded_labels(eval, &elements.v[i]);
+            if (int_map64_get(&leftovers->last_at, key_of(eval, labels)) == (uint64_t)time)
+                append_sample(appender, &(series_ref){ 0 }, &labels, eval->query_ms, stale_nan());
+        }
+        (void)!append_commit(appender, &ignored);
+    }
+    promql_result_free(result);
+}
+
+void rule_end_leftovers(struct rule_eval *eval)
+{
+    const struct rule_env *env = eval->env;
+    const int64_t lookback_ms =
+        env->query.lookback_ms > 0 ? env->query.lookback_ms : PROMQL_LOOKBACK_MS;
+    struct err ignored = { 0 };
+    struct querier *querier;
+    if (!storage_querier(env->local_storage, &eval->arena, eval->query_ms - lookback_ms,
+                         eval->query_ms, &querier, &ignored))
+        return;
+
+    struct leftovers leftovers = { 0 };
+    find_leftovers(eval, querier, &leftovers);
+    querier_close(querier);
+    for (size_t i = 0; i < leftovers.times_count; i++)
+        end_own_series(eval, &leftovers, leftovers.times[i]);
+    int_map64_deinit(&leftovers.last_at);
+}
