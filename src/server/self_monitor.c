@@ -10,6 +10,7 @@
 #include "dispatch/route.h"
 #include "io/os/clock_io.h"
 #include "io/os/periodic_task.h"
+#include "server/runtime/gossip_options.h"
 
 #define EVALUATION_INTERVAL_MS 1000
 
@@ -74,6 +75,14 @@ static struct str describe_config_errors(struct self_monitor *monitor)
     return arena_str_take(&monitor->arena, &text);
 }
 
+/* Without a secret, gossip does not name the replicas, which looks like a complete copy. */
+static bool copy_lacks_gossip_secret(const struct self_monitor *monitor)
+{
+    const struct options *flags = monitor->options.process->options;
+    return flags->query.replica_labels.n > 0 && gossip_options_have_peers(flags) &&
+           alertmanager_lacks_gossip_secret(monitor->options.alerts);
+}
+
 static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
 {
     if (monitor->options.reports_only_unusable_disk)
@@ -102,6 +111,10 @@ static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
         inputs.unready_ms = inputs.metrics_ready ? 0 : clock_mono().ms - status.since.ms;
         inputs.failures = status.failures_total;
         inputs.last_failure = status.last_failure;
+        if (copy_lacks_gossip_secret(monitor))
+            inputs.metrics.text[BUILTIN_SAMPLE_COPY_FAILING] = STR(
+                "This replica cannot copy samples, because it requires authentication and gossip "
+                "has none. Set --cluster.secret-key-file, and do not delete another disk.");
     } else if (monitor->options.prometheus) {
         inputs.metrics_ready = true;
         inputs.metrics = prometheus_get_conditions(monitor->options.prometheus, &monitor->arena);

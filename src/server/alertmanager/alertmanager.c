@@ -70,10 +70,7 @@ static const struct metric_desc standalone_metrics[] = {
 static bool prepare_config(void *arg, const struct config *config, void **prepared, struct err *err)
 {
     struct alertmanager *am = arg;
-
-    /* The extensions are off if the cluster needs a secret and has none. */
-    if (am->gossip && !gossip_thread_has_extensions(am->gossip) &&
-        !compiled_config_check_without_secret(config, err))
+    if (alertmanager_lacks_gossip_secret(am) && !compiled_config_check_without_secret(config, err))
         return false;
 
     const struct compiled_config_options options = { .external_url = am->process->external_url,
@@ -260,6 +257,11 @@ bool alertmanager_alerts_exceed_volume(struct alertmanager *am)
 bool alertmanager_disk_is_nearly_full(struct alertmanager *am)
 {
     return alert_thread_disk_is_nearly_full(am->alerts);
+}
+
+bool alertmanager_lacks_gossip_secret(const struct alertmanager *am)
+{
+    return am->gossip && !gossip_thread_has_extensions(am->gossip);
 }
 
 bool alertmanager_is_in_safe_mode(struct alertmanager *am)

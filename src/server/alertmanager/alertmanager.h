@@ -57,6 +57,10 @@ uint64_t alertmanager_alerts_rejected(struct alertmanager *am);
  * long as the component. May be called on any thread. */
 struct builtin_failing_receivers alertmanager_failing_receivers(struct alertmanager *am);
 
+/* Returns true if gossip is limited to Alertmanager's protocol, because it needs a secret and has
+ * none. May be called on any thread. */
+bool alertmanager_lacks_gossip_secret(const struct alertmanager *am);
+
 /* Returns true while the server is in safe mode (crash_loop.h). May be called on any thread. */
 bool alertmanager_is_in_safe_mode(struct alertmanager *am);
 

@@ -2,6 +2,8 @@
  * source: local storage, with the external labels of the active configuration. */
 #include "server/prometheus/store_api.h"
 
+#include "api/web/web_access.h"
+#include "base/log.h"
 #include "base/minmax.h"
 #include "io/grpc/grpc_server.h"
 #include "longterm/copy/stream.h"
@@ -116,6 +118,14 @@ bool store_api_start(struct store_api *store, struct err *err)
         server_options_of(store->process->options, store->process->fs);
     if (server.address.n == 0)
         return true;
+
+    const struct web_access *access = store->process->web;
+    if (web_access_requires_auth(access) && !web_access_has_roles(access) &&
+        server.client_ca_file.n == 0)
+        log_warn("Passwords do not protect the gRPC port, so any client can read all samples "
+                 "there; set --grpc-server-tls-client-ca or enable roles",
+                 LOG_STR("address", server.address));
+
     server.memory_max = min_size(server.memory_max, store->api->query.memory_max_bytes);
 
     /* A gRPC call does not reserve its memory, so it is limited to a tenth of the memory limit. */
