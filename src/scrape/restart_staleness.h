@@ -18,7 +18,7 @@ struct restart_staleness *restart_staleness_new(struct storage *storage, wall_ms
 /* Frees the object. Accepts NULL. */
 void restart_staleness_free(struct restart_staleness *staleness);
 
-/* Records the ascending times at which a peer has stored an `up` series. The arguments are copied. */
+/* Records the ascending times at which a peer has stored an `up` series. It copies them. */
 void restart_staleness_add_scrapes(struct restart_staleness *staleness, struct labels up,
                                    const wall_ms *times, size_t count);
 

@@ -48,9 +48,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define FAILURE_MESSAGE "tocsin exited with error"
-#define LISTENERS_MAX   64
-#define RETRY_FILES_MS  10000
+#define FAILURE_MESSAGE  "tocsin exited with error"
+#define LISTENERS_MAX    64
+#define CHECK_STARTUP_MS 250
+#define RETRY_FILES_MS   10000
 
 /* ---- versions ---- */
 
@@ -141,6 +142,7 @@ bool app_start_prometheus(void *arg, struct err *err)
 {
     struct app *app = arg;
     const struct prometheus_options options = { .process = &app->process,
+                                                .is_ready = &app->ready,
                                                 .config = app->first_config,
                                                 .route_prefix = app->web.prefix,
                                                 .started = app->api.backend.started,
@@ -194,6 +196,18 @@ static void report_startup(void *arg, enum startup_wait wait)
     if (app->has_prometheus) /* Scripts wait for this log message. */
         log_info("Server is ready to receive web requests.");
     (void)systemd_notify(STR("READY=1"));
+}
+
+/* Decides when a server without alerting is ready. */
+static void check_prometheus_startup(void *arg)
+{
+    struct app *app = arg;
+    struct startup_state state = prometheus_startup_state(app->prometheus);
+    state.waited_ms = clock_mono().ms - app->startup.serving_since.ms;
+    const enum startup_wait wait = policy_startup_wait(&state);
+    report_startup(app, wait);
+    if (wait != STARTUP_COMPLETE)
+        loop_timer_in(app->process.loop, &app->startup.timer, CHECK_STARTUP_MS);
 }
 
 static bool start_supervisor(void *arg, struct err *err)
@@ -328,7 +342,10 @@ static bool is_ready(void *arg, struct buf *why)
     struct app *app = arg;
     if (atomic_load(&app->ready))
         return !app->alerts || alertmanager_is_ready(app->alerts, why);
-    if (app_is_combined(app) && !runtime_is_quitting(app->runtime))
+
+    /* During WAL replay, a server without alerting responds as Prometheus does. */
+    const bool has_reason = app_is_combined(app) || app->startup.wait == STARTUP_COPYING;
+    if (has_reason && !runtime_is_quitting(app->runtime))
         buf_c(why, policy_startup_wait_text(app->startup.wait));
     return false;
 }
@@ -672,8 +689,13 @@ static bool open_routes(void *arg, struct err *err)
     app->http.routes_open = true;
 
     /* In combined mode, the supervisor decides when the server is ready. */
-    if (!app->supervisor)
+    if (app->prometheus) {
+        app->startup.serving_since = clock_mono();
+        app->startup.timer = (struct loop_timer){ .fire = check_prometheus_startup, .arg = app };
+        check_prometheus_startup(app);
+    } else if (!app->supervisor) {
         report_startup(app, STARTUP_COMPLETE);
+    }
     return true;
 }
 
@@ -682,6 +704,7 @@ void app_close_routes(void *arg)
 {
     struct app *app = arg;
     atomic_store(&app->ready, false);
+    loop_timer_stop(app->process.loop, &app->startup.timer);
 
     /* Startup did not complete, so reject the requests that are still waiting for it. */
     if (!app->http.routes_open)

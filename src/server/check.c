@@ -343,7 +343,8 @@ bool check_flags(const struct config *config, const struct options *flags, struc
     if (flags->grpc.address.n &&
         !check_addresses("grpc-address", (struct str_list){ &flags->grpc.address, 1 }, err))
         return false;
-    return prometheus_check(flags, fs_posix(), err);
+    return check_addresses("storage.tsdb.peer", flags->tsdb.peers, err) &&
+           prometheus_check(flags, fs_posix(), err);
 }
 
 /* Checks what the main process uses: the listeners and the Alertmanager component. */

@@ -203,6 +203,8 @@ int main(int argc, char **argv)
         options.alerting.storage_path_on_command_line =
             command_line_given(&line, STR("storage.path"));
         options.tsdb.path_on_command_line = command_line_given(&line, STR("storage.tsdb.path"));
+        options.cluster.shard_given =
+            command_line_given(&line, STR("cluster.shard")) || getenv("TOCSIN_CLUSTER_SHARD");
         options.web.cors_origin_given =
             command_line_given(&line, STR("web.cors.origin")) || getenv("TOCSIN_WEB_CORS_ORIGIN");
 

@@ -114,7 +114,7 @@ void copy_plan_forget_before(struct copy_plan *plan, wall_ms time)
 static void remove_peer(struct copy_plan *plan, size_t index)
 {
     struct copy_peer *peer = &plan->peers[index];
-    buf_deinit(&peer->host);
+    buf_deinit(&peer->address);
     intervals_deinit(&peer->state.missing);
     intervals_deinit(&peer->copied);
     intervals_deinit(&peer->failed);
@@ -122,29 +122,29 @@ static void remove_peer(struct copy_plan *plan, size_t index)
     *peer = plan->peers[--plan->peers_count];
 }
 
-static bool has_peer(const struct copy_plan *plan, struct str host)
+static bool has_peer(const struct copy_plan *plan, struct str address)
 {
     for (size_t i = 0; i < plan->peers_count; i++)
-        if (str_eq(buf_view(&plan->peers[i].host), host))
+        if (str_eq(buf_view(&plan->peers[i].address), address))
             return true;
     return false;
 }
 
-void copy_plan_set_members(struct copy_plan *plan, mono_ms now, struct str_list hosts)
+void copy_plan_set_members(struct copy_plan *plan, mono_ms now, struct str_list addresses)
 {
     ASSERT(!plan->source);
-    for (size_t i = 0; i < hosts.n; i++) {
-        if (has_peer(plan, hosts.v[i]))
+    for (size_t i = 0; i < addresses.n; i++) {
+        if (has_peer(plan, addresses.v[i]))
             continue;
         MEM_RESERVE(plan->peers, plan->peers_capacity, plan->peers_count + 1);
         struct copy_peer *peer = &plan->peers[plan->peers_count++];
         *peer = (struct copy_peer){ .probe_at = now };
-        buf_str(&peer->host, hosts.v[i]);
+        buf_str(&peer->address, addresses.v[i]);
     }
 
     for (size_t i = plan->peers_count; i-- > 0;) {
         struct copy_peer *peer = &plan->peers[i];
-        if (str_list_has(&hosts, buf_view(&peer->host)))
+        if (str_list_has(&addresses, buf_view(&peer->address)))
             peer->listed_at = now;
         else if (peer->kind != COPY_PEER_REPLICA || now.ms - peer->listed_at.ms > LOST_PEER_MS)
             remove_peer(plan, i);
@@ -175,7 +175,7 @@ static void record_failure(struct copy_plan *plan, const struct copy_peer *peer,
                            const struct err *err)
 {
     plan->status.failure = *err;
-    err_wrap(&plan->status.failure, "copy from %.*s", STR_ARG(buf_view(&peer->host)));
+    err_wrap(&plan->status.failure, "copy from %.*s", STR_ARG(buf_view(&peer->address)));
 }
 
 bool copy_plan_peer_answered(struct copy_plan *plan, mono_ms now, struct copy_peer *peer,
@@ -184,6 +184,16 @@ bool copy_plan_peer_answered(struct copy_plan *plan, mono_ms now, struct copy_pe
     const struct copy_state *state = &peer->state;
     peer->is_reachable = true;
     peer->probe_at = mono_add(now, ACTIVE_INTERVAL_MS);
+    peer->answered_at = now;
+
+    /* Earlier versions send only the hash of the shard. */
+    const bool is_other_shard =
+        state->shard != own->shard && state->shard_number != own->shard_number;
+    if (is_other_shard || state->process == own->process) {
+        peer->kind = COPY_PEER_UNRELATED;
+        return true;
+    }
+
     if (state->shard != own->shard || state->replica == own->replica) {
         struct err mismatch = { 0 };
         err_set(&mismatch, ERR_INVALID,
@@ -381,11 +391,13 @@ static void add_replica(const struct copy_plan *plan, const struct copy_peer *pe
 /* Returns what is left to copy. The caller passes it to outlook_deinit(). */
 static struct outlook outlook_of(const struct copy_plan *plan)
 {
+    const bool expects_replica =
+        !plan->start.is_without_alerting || !has_peer_of_kind(plan, COPY_PEER_REPLICA);
     struct outlook outlook = { 0 };
     for (size_t i = 0; i < plan->peers_count; i++) {
         if (plan->peers[i].kind == COPY_PEER_REPLICA)
             add_replica(plan, &plan->peers[i], &outlook);
-        else if (plan->peers[i].kind == COPY_PEER_UNKNOWN)
+        else if (plan->peers[i].kind == COPY_PEER_UNKNOWN && expects_replica)
             add_all(&outlook.remaining, &plan->missing);
     }
 
@@ -424,10 +436,13 @@ static bool is_finding_peers(const struct copy_plan *plan, mono_ms now)
     return plan->peers_count == 0 && elapsed_ms(plan, now) < MEMBERS_MS;
 }
 
-/* Peers may differ on purpose, or during a rollout of new labels. That is therefore a failure only
- * for an empty disk, and for as long as a lost peer would be. */
-static bool has_only_unsuitable_peers(const struct copy_plan *plan, mono_ms now)
+/* Returns true if the setup keeps this server from finding a replica. Peers may differ on purpose,
+ * or during a rollout of new labels. That is therefore a failure only for an empty disk, and for as
+ * long as a lost peer would be. */
+static bool is_misconfigured(const struct copy_plan *plan, mono_ms now)
 {
+    if (plan->start.is_without_alerting && plan->peers_count == 0)
+        return !is_finding_peers(plan, now);
     return started_empty(plan) && elapsed_ms(plan, now) < LOST_PEER_MS &&
            has_peer_of_kind(plan, COPY_PEER_UNSUITABLE) &&
            !has_peer_of_kind(plan, COPY_PEER_REPLICA);
@@ -498,6 +513,19 @@ static void add_skipped_results(struct copy_plan *plan, mono_ms now)
     plan->skipped_since = skips ? wall + 1 : 0;
 }
 
+/* One failed probe must not end the wait for a peer. */
+static bool has_ready_peer(const struct copy_plan *plan, mono_ms now)
+{
+    for (size_t i = 0; i < plan->peers_count; i++) {
+        const struct copy_peer *peer = &plan->peers[i];
+        const bool is_present =
+            peer->is_reachable || now.ms - peer->answered_at.ms < FIRST_ANSWER_MS;
+        if (peer->kind == COPY_PEER_REPLICA && peer->state.is_ready && is_present)
+            return true;
+    }
+    return false;
+}
+
 void copy_plan_update(struct copy_plan *plan, mono_ms now)
 {
     struct copy_status *status = &plan->status;
@@ -513,9 +541,10 @@ void copy_plan_update(struct copy_plan *plan, mono_ms now)
     add_all(&plan->remaining, &outlook.remaining);
     status->is_waiting = status->recent == COPY_RECENT_AWAITED && outlook.has_complete_source;
     status->is_incomplete = plan->remaining.n > 0 || is_finding_peers(plan, now);
+    status->has_ready_peer = has_ready_peer(plan, now);
 
     /* A failure lasts through its retries. */
-    if (outlook.is_stuck || has_only_unsuitable_peers(plan, now)) {
+    if (outlook.is_stuck || is_misconfigured(plan, now)) {
         status->is_incomplete = true;
         status->failing_since = mono_min(status->failing_since, now);
     } else if (!plan->is_retry) {
@@ -577,6 +606,22 @@ void copy_plan_check(const struct copy_plan *plan, mono_ms now)
 
 /* ---- Life cycle ---- */
 
+/* Returns how long the rules may wait without letting an alert expire in Alertmanager. The last
+ * evaluation can be one interval before the stop, and the last send one resend delay before that.
+ * The next evaluation can be one interval after the wait. */
+static int64_t rules_wait_ms(const struct copy_start *start)
+{
+    if (!start->is_without_alerting)
+        return RULES_WAIT_MS_MAX;
+
+    const int64_t lifetime_ms = 4 * max_i64(start->resend_ms, start->evaluation_interval_ms);
+    const int64_t downtime_ms =
+        start->newest_sample > 0 ? max_i64(start->at - start->newest_sample, 0) : 0;
+    const int64_t spare_ms =
+        lifetime_ms - start->resend_ms - 2 * start->evaluation_interval_ms - downtime_ms;
+    return spare_ms >= RULES_WAIT_MS_MAX ? RULES_WAIT_MS_MAX : 0;
+}
+
 void copy_plan_init(struct copy_plan *plan, const struct copy_start *start, struct str saved)
 {
     const wall_ms scraped_at = start->at + min_i64(start->first_scrapes_ms, AFTER_START_MS_MAX);
@@ -585,12 +630,13 @@ void copy_plan_init(struct copy_plan *plan, const struct copy_start *start, stru
         .deferred = { start->at - BEFORE_START_MS, scraped_at },
         .scraped_at = scraped_at,
         .retry_ms = RETRY_MS_MIN,
-        .status = { .rules_deadline = mono_add(start->mono, RULES_WAIT_MS_MAX),
+        .status = { .rules_deadline = mono_add(start->mono, rules_wait_ms(start)),
                     .progress_at = start->mono,
                     .history_until = INT64_MIN,
                     .failing_since = MONO_NEVER },
     };
-    err_set(&plan->status.failure, ERR_UNAVAILABLE, "the peer has left the cluster");
+    err_set(&plan->status.failure, ERR_UNAVAILABLE,
+            "the peer has left, or its name has no address");
 
     const wall_ms newest = min_i64(start->newest_sample, start->at);
     const wall_ms missed_since = max_i64(newest, start->interval_ms) - start->interval_ms;

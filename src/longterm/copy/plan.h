@@ -35,6 +35,9 @@ void copy_periods_encode(struct buf *out, const struct intervals *periods);
 struct copy_state {
     uint64_t shard;   /* A hash of --cluster.shard and the external labels that replicas share. */
     uint64_t replica; /* A hash of all external labels. */
+    uint64_t shard_number; /* Its --cluster.shard. */
+    uint64_t process;      /* A random number, by which a server recognizes its own address. */
+    bool is_ready;         /* Only a server without alerting sets this. */
     wall_ms now;
     wall_ms oldest;           /* Its oldest sample, or INT64_MAX if it has none. */
     struct intervals missing; /* The owner of the struct frees it. */
@@ -48,16 +51,17 @@ struct copy_state {
 enum copy_peer_kind {
     COPY_PEER_UNKNOWN, /* It has never responded. */
     COPY_PEER_REPLICA,
+    COPY_PEER_UNRELATED,  /* It is this server, or belongs to another shard. */
     COPY_PEER_UNSUITABLE, /* Its external labels do not fit, or it does not serve copies. */
 };
 
 struct copy_peer {
-    struct buf host;
+    struct buf address; /* The host and port of its gRPC server. */
     enum copy_peer_kind kind;
     struct copy_state state; /* From the last response of a replica. */
     bool is_reachable;       /* It is a member of the cluster, and responded to the last probe. */
     mono_ms listed_at;       /* When it was last a member. */
-    mono_ms probe_at;
+    mono_ms answered_at, probe_at;
     struct intervals copied; /* The windows that it has supplied, completely or not. */
     struct intervals failed; /* The windows that are not requested again until the next retry. */
     struct intervals ever_failed;
@@ -72,6 +76,11 @@ struct copy_start {
     int64_t interval_ms;      /* The longest interval of scrapes and evaluations. */
     int64_t first_scrapes_ms; /* The time until each target has been scraped. */
     int64_t recent_window_ms, old_window_ms;
+
+    /* A server without alerting has no gossip to tell replicas from other servers, and its alerts
+     * expire unless its own rules renew them. Their lifetime follows from the two durations. */
+    bool is_without_alerting;
+    int64_t resend_ms, evaluation_interval_ms;
 };
 
 /* Whether a starting replica has the samples up to the present. */
@@ -89,6 +98,7 @@ struct copy_status {
     bool is_waiting; /* See struct copy_state. */
     bool is_incomplete;
     mono_ms progress_at;
+    bool has_ready_peer; /* A replica has reported is_ready, and has not been lost since. */
 
     /* A peer whose rules have this hash is supplying samples up to history_until. The hash is 0 if
      * there is no such peer. */
@@ -127,9 +137,9 @@ void copy_plan_init(struct copy_plan *plan, const struct copy_start *start, stru
 /* Frees the periods and the peers. */
 void copy_plan_deinit(struct copy_plan *plan);
 
-/* Sets the hosts of the members that may be replicas. A replica that has left is remembered for 15
+/* Sets the addresses of the members that may be replicas. One that has left is remembered for 15
  * minutes, so that the loss of its samples is reported. This invalidates pointers to peers. */
-void copy_plan_set_members(struct copy_plan *plan, mono_ms now, struct str_list hosts);
+void copy_plan_set_members(struct copy_plan *plan, mono_ms now, struct str_list addresses);
 
 /* Classifies a peer whose `state` has just been replaced by the response to a request from
  * requested_at. `own` is the current state of this server. Fails with ERR_INVALID if the peer is a

@@ -23,6 +23,9 @@ enum {
     STATE_IS_WAITING,
     STATE_RULES,
     STATE_TARGETS,
+    STATE_SHARD_NUMBER,
+    STATE_PROCESS,
+    STATE_IS_READY,
     STATE_FIELDS
 };
 enum { CHECKSUM_BYTES = 4 };
@@ -65,6 +68,9 @@ static void encode_state(struct buf *out, const struct copy_state *state)
     pb_write_bool(out, STATE_IS_WAITING, state->is_waiting);
     pb_write_fixed64(out, STATE_RULES, state->rules);
     pb_write_str(out, STATE_TARGETS, state->targets);
+    pb_write_u64(out, STATE_SHARD_NUMBER, state->shard_number);
+    pb_write_fixed64(out, STATE_PROCESS, state->process);
+    pb_write_bool(out, STATE_IS_READY, state->is_ready);
 
     const size_t mark = pb_begin(out, STATE_MISSING);
     copy_periods_encode(out, &state->missing);
@@ -221,6 +227,9 @@ bool copy_state_decode(struct str message, struct copy_state *state, struct err 
     intervals_deinit(&state->missing);
     *state = (struct copy_state){ .shard = pb_u64(&fields[STATE_SHARD]),
                                   .replica = pb_u64(&fields[STATE_REPLICA]),
+                                  .shard_number = pb_u64(&fields[STATE_SHARD_NUMBER]),
+                                  .process = pb_u64(&fields[STATE_PROCESS]),
+                                  .is_ready = pb_bool(&fields[STATE_IS_READY]),
                                   .now = pb_i64(&fields[STATE_NOW]),
                                   .oldest = pb_i64(&fields[STATE_OLDEST]),
                                   .is_waiting = pb_bool(&fields[STATE_IS_WAITING]),

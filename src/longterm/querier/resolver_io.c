@@ -77,6 +77,11 @@ static struct dns *dns_of(struct resolver *resolver)
     return resolver->dns;
 }
 
+static mono_ms lookup_deadline(const struct resolver *resolver)
+{
+    return mono_add(clock_mono(), resolver->timeout_ms ? resolver->timeout_ms : LOOKUP_TIMEOUT_MS);
+}
+
 static void add_host_port(struct refresh *refresh, struct str host, struct str port)
 {
     struct buf text = { 0 };
@@ -88,8 +93,8 @@ static void add_host_port(struct refresh *refresh, struct str host, struct str p
 static bool add_addresses(struct refresh *refresh, struct str host, struct str port)
 {
     struct lookup lookup = { .refresh = refresh };
-    dns_resolve(dns_of(refresh->resolver), host, /*port=*/0,
-                mono_add(clock_mono(), LOOKUP_TIMEOUT_MS), on_addresses, &lookup);
+    dns_resolve(dns_of(refresh->resolver), host, /*port=*/0, lookup_deadline(refresh->resolver),
+                on_addresses, &lookup);
     loop_run(refresh->resolver->loop);
 
     for (size_t i = 0; i < lookup.count; i++) {
@@ -106,7 +111,7 @@ static bool add_addresses(struct refresh *refresh, struct str host, struct str p
 static bool add_services(struct refresh *refresh, struct str name, bool resolve_targets)
 {
     struct lookup lookup = { .refresh = refresh };
-    dns_query(dns_of(refresh->resolver), name, DNS_SRV, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
+    dns_query(dns_of(refresh->resolver), name, DNS_SRV, lookup_deadline(refresh->resolver),
               on_records, &lookup);
     loop_run(refresh->resolver->loop);
 

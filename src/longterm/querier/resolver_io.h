@@ -26,6 +26,7 @@ struct resolver { /* The results of the last refresh. Zero it before the first u
     const struct resolved_address *results;
     size_t results_count;
     mono_ms looked_up;
+    int64_t timeout_ms;                 /* Of one lookup. 0 means 30 seconds. */
     struct counter *lookups, *failures; /* Borrowed counters; may be NULL. */
     struct loop *loop; /* The loop and its DNS client are created for the first lookup. */
     struct dns *dns;

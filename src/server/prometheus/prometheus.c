@@ -58,7 +58,7 @@
 
 struct prometheus_stats {
     struct gauge build_info, reload_ok, reload_time, retention_percentage, rule_files_skipped;
-    struct gauge cache_bytes;
+    struct gauge cache_bytes, copy_failing;
     struct counter steps_reused, steps_evaluated;
     struct metric_vec *rejections, *shedding;
 };
@@ -278,6 +278,8 @@ struct startup_state prometheus_startup_state(struct prometheus *prom)
     };
     if (prom->copy) {
         const struct copy_status status = sample_copy_status(prom->copy);
+        state.has_peers = true;
+        state.shard_ready = status.has_ready_peer;
         state.is_copying = copy_status_delays_readiness(&status, clock_mono());
     }
     return state;
@@ -462,19 +464,51 @@ unsigned prometheus_promql_features(const struct features *features)
     return enabled;
 }
 
+static const struct metric_desc copy_failing_metric =
+    METRIC(GAUGE, struct prometheus_stats, copy_failing, "tocsin_sample_copy_failing",
+           "1 if this server cannot copy its missed samples from --storage.tsdb.peer. The log has "
+           "the reason.");
+
+static void collect_copy_failing(void *stats, void *copy)
+{
+    bool is_failing = true;
+    if (copy) {
+        const struct copy_status status = sample_copy_status(copy);
+        is_failing = copy_status_is_failing(&status, clock_mono());
+    }
+    gauge_set(&((struct prometheus_stats *)stats)->copy_failing, is_failing);
+}
+
+/* Warns of flags that do not lead to a copy. Named peers also get a metric. */
+static void report_copy_setup(struct prometheus *prom)
+{
+    const struct options *flags = prom->process->options;
+    if (flags->tsdb.peers.n == 0) {
+        if (flags->query.replica_labels.n && !prom->copy)
+            log_warn("Samples are not copied between replicas, because --query.replica-label does "
+                     "that only in combined mode or with --storage.tsdb.peer");
+    } else if (prom->process->is_combined) {
+        log_warn(
+            "--storage.tsdb.peer has no effect in combined mode, where gossip finds the replicas");
+    } else {
+        if (!flags->cluster.shard_given)
+            log_warn("Samples are not copied between replicas, because --storage.tsdb.peer "
+                     "requires --cluster.shard; set it to 0 if all peers scrape the same targets");
+        metric_registry_add(prom->process->registry, &copy_failing_metric, 1, &prom->stats,
+                            collect_copy_failing, prom->copy);
+    }
+}
+
 static bool open_sample_copy(struct prometheus *prom, struct err *err)
 {
-    if (!sample_copy_is_enabled(prom->process)) {
-        if (prom->process->options->query.replica_labels.n)
-            log_warn("Samples are not copied between replicas, because --query.replica-label does "
-                     "that only in combined mode");
+    if (!sample_copy_is_enabled(prom->process))
         return true;
-    }
 
     const struct sample_copy_options options = { .process = prom->process,
                                                  .config = prom->options.config,
                                                  .db = prom->db,
                                                  .queried = prom->api.query.storage,
+                                                 .is_ready = prom->options.is_ready,
                                                  .retention_ms = &prom->api.status.retention_ms,
                                                  .remaining_ms =
                                                      &prom->api.status.copy_remaining_ms };
@@ -839,6 +873,10 @@ bool prometheus_check(const struct options *flags, struct fs *fs, struct err *er
     regex_release(origins);
     if (ok && flags->rules.missing_data_grace_ms > ALERT_GRACE_MS_MAX)
         return err_set(err, ERR_INVALID, "--rules.alert.missing-data-grace: must be at most 24h");
+    if (ok && flags->tsdb.peers.n && flags->query.replica_labels.n == 0)
+        return err_set(
+            err, ERR_INVALID,
+            "--storage.tsdb.peer: copying samples between replicas requires --query.replica-label");
     if (ok && flags->query.replica_labels.n && flags->grpc.address.n == 0)
         return err_set(
             err, ERR_INVALID,
@@ -865,6 +903,7 @@ static bool start_parts(struct prometheus *prom, struct err *err)
                            prom->process->options->tsdb.block_reload_ms, err))
         return false;
 
+    report_copy_setup(prom);
     reload_add(prom->process->reload, &(struct reload_participant){ .arg = prom,
                                                                     .prepare = prepare_config,
                                                                     .commit = commit_config,

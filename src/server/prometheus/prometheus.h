@@ -25,6 +25,7 @@ MUST_CHECK bool prometheus_check(const struct options *flags, struct fs *fs, str
 
 struct prometheus;
 struct prometheus_options {
+    const atomic_bool *is_ready; /* The readiness of the server. A metrics process has false. */
     const struct process *process;
     const struct config *config; /* The initial configuration. It is used only during the start. */
     struct str route_prefix;     /* For example "/a", or empty. */

@@ -12,6 +12,7 @@
 #include "io/os/disk_space.h"
 #include "io/os/periodic_task.h"
 #include "longterm/copy/stream.h"
+#include "longterm/querier/resolver_io.h"
 #include "model/storage/merge.h"
 #include "server/runtime/gossip_options.h"
 
@@ -22,6 +23,12 @@ enum {
     CONFIG_POLL_MS = 500,
     PROBE_TIMEOUT_MS = 3000,
     TRANSFER_IDLE_MS = 60000,
+
+    /* Names are resolved more often in the first minute. A lookup may need a second name server. */
+    STARTING_MS = 60000,
+    RESOLVE_STARTING_MS = 2000,
+    RESOLVE_INTERVAL_MS = 30000,
+    RESOLVE_TIMEOUT_MS = 8000,
 
     /* Old windows have the size of a block after this many compactions. */
     OLD_WINDOW_COMPACTIONS = 2,
@@ -44,6 +51,7 @@ struct sample_copy {
     /* These fields do not change after the start. */
     struct storage storage;
     struct sample_copy_options options;
+    uint64_t process_id; /* See copy_state.process. */
     struct rules_thread *rules;
     struct staleness_service *staleness;
     int64_t context_ms, shortest_interval_ms;
@@ -54,6 +62,7 @@ struct sample_copy {
     /* These belong to the thread of the copy. */
     struct copy_plan plan;
     struct buf saved; /* The content of the file of missing periods. */
+    struct resolver resolver;
     struct grpc_client *client;
     struct tls_client *tls;
     struct matcher not_loopback;
@@ -84,6 +93,8 @@ static bool identify(const struct sample_copy *copy, struct copy_state *state)
         labels_without(&arena, external, process->options->query.replica_labels);
     state->shard = labels_fingerprint(shared) + (uint64_t)process->options->cluster.shard;
     state->replica = labels_fingerprint(external);
+    state->shard_number = (uint64_t)process->options->cluster.shard;
+    state->process = copy->process_id;
     state->now = clock_wall_ms();
     arena_deinit(&arena);
     return is_configured;
@@ -124,7 +135,7 @@ bool sample_copy_serve(struct sample_copy *copy, struct str request, store_send 
                        struct err *err)
 {
     struct storage *storage = tsdb_storage(copy->options.db);
-    struct copy_state state = { 0 };
+    struct copy_state state = { .is_ready = *copy->options.is_ready };
     if (!identify(copy, &state))
         return err_set(err, ERR_UNAVAILABLE, "the server is starting");
 
@@ -199,11 +210,14 @@ static void record_start(struct sample_copy *copy, const struct config *config)
         .at = clock_wall_ms(),
         .mono = clock_mono(),
         .newest_sample = tsdb_end_time(copy->options.db),
-        .has_peers = gossip_options_have_peers(process->options),
+        .has_peers = !process->alerting || gossip_options_have_peers(process->options),
         .interval_ms = interval_ms,
         .first_scrapes_ms = first_scrapes_ms,
         .recent_window_ms = tsdb_block_range_ms(copy->options.db, /*compactions=*/0),
         .old_window_ms = tsdb_block_range_ms(copy->options.db, OLD_WINDOW_COMPACTIONS),
+        .is_without_alerting = !process->alerting,
+        .resend_ms = process->options->rules.resend_delay_ms,
+        .evaluation_interval_ms = config->global.prometheus.evaluation_interval_ms,
     };
     copy_plan_init(&copy->plan, &start, buf_view(&copy->saved));
     if (!save_periods(copy, &err))
@@ -225,13 +239,37 @@ static struct http_tls_config tls_config_of(const struct options *flags)
     return config;
 }
 
+/* Returns the gRPC addresses of the members of the shard, in the arena of the copy. */
+static struct str_list list_members(struct sample_copy *copy)
+{
+    const struct process *process = copy->options.process;
+    const struct str own = process->options->grpc.address;
+    const struct str port = str_from(own, str_rfind_byte(own, ':') + 1);
+    const struct str_list hosts = process->alerting->replicas(process->alerting->arg, &copy->arena);
+    struct str *addresses = arena_alloc_array(&copy->arena, hosts.n, sizeof *addresses);
+    for (size_t i = 0; i < hosts.n; i++)
+        addresses[i] = arena_printf(&copy->arena, "%.*s:%.*s", STR_ARG(hosts.v[i]), STR_ARG(port));
+    return (struct str_list){ addresses, hosts.n };
+}
+
+/* Returns the addresses of --storage.tsdb.peer, which are valid until the next call. */
+static struct str_list resolve_named_peers(struct sample_copy *copy)
+{
+    const struct str_list names = copy->options.process->options->tsdb.peers;
+    struct str *lookups = arena_alloc_array(&copy->arena, names.n, sizeof *lookups);
+    for (size_t i = 0; i < names.n; i++)
+        lookups[i] = arena_printf(&copy->arena, "dns+%.*s", STR_ARG(names.v[i]));
+
+    const bool is_starting = clock_mono().ms - copy->plan.start.mono.ms < STARTING_MS;
+    resolver_refresh(&copy->resolver, &(struct str_list){ lookups, names.n },
+                     is_starting ? RESOLVE_STARTING_MS : RESOLVE_INTERVAL_MS);
+    return copy->resolver.found;
+}
+
 static struct grpc_request request_to(struct sample_copy *copy, const struct copy_peer *peer)
 {
-    const struct str address = copy->options.process->options->grpc.address;
-    const struct str port = str_from(address, str_rfind_byte(address, ':') + 1);
     return (struct grpc_request){
-        .target =
-            arena_printf(&copy->arena, "%.*s:%.*s", STR_ARG(buf_view(&peer->host)), STR_ARG(port)),
+        .target = buf_view(&peer->address),
         .tls = copy->tls,
         .method = STR(COPY_METHOD),
         .bytes_max = FILE_BYTES_MAX,
@@ -253,7 +291,7 @@ static bool receive_state(struct sample_copy *copy, struct copy_peer *peer, stru
     if (peer->kind == COPY_PEER_UNSUITABLE && before != peer->kind)
         log_warn("Not copying samples from a peer; its external labels must differ in the replica "
                  "label, and only in that",
-                 LOG_STR("peer", buf_view(&peer->host)));
+                 LOG_STR("peer", buf_view(&peer->address)));
     return ok;
 }
 
@@ -280,15 +318,16 @@ static void probe_peers(struct sample_copy *copy)
         copy->tls = renewed;
     }
 
-    const struct str_list hosts = process->alerting->replicas(process->alerting->arg, &copy->arena);
-    copy_plan_set_members(&copy->plan, clock_mono(), hosts);
+    const struct str_list addresses =
+        process->alerting ? list_members(copy) : resolve_named_peers(copy);
+    copy_plan_set_members(&copy->plan, clock_mono(), addresses);
 
-    struct copy_peer **due = arena_alloc_array(&copy->arena, hosts.n, sizeof *due);
-    struct grpc_request *requests = arena_alloc_array(&copy->arena, hosts.n, sizeof *requests);
+    struct copy_peer **due = arena_alloc_array(&copy->arena, addresses.n, sizeof *due);
+    struct grpc_request *requests = arena_alloc_array(&copy->arena, addresses.n, sizeof *requests);
     size_t count = 0;
     for (size_t i = 0; i < copy->plan.peers_count; i++) {
         struct copy_peer *peer = &copy->plan.peers[i];
-        if (!str_list_has(&hosts, buf_view(&peer->host)) ||
+        if (!str_list_has(&addresses, buf_view(&peer->address)) ||
             mono_before(clock_mono(), peer->probe_at))
             continue;
         due[count] = peer;
@@ -397,7 +436,8 @@ static void copy_series(struct sample_copy *copy, struct copy_peer *peer, struct
 
     /* Every series has an empty value for the empty name. */
     struct matcher any_series = { .op = MATCH_EQ, .name = STR_EMPTY, .value = STR_EMPTY };
-    const bool is_other_machine = matcher_matches_value(&copy->not_loopback, buf_view(&peer->host));
+    const bool is_other_machine =
+        matcher_matches_value(&copy->not_loopback, buf_view(&peer->address));
     const struct matchers matchers = { is_other_machine ? &copy->not_loopback : &any_series, 1 };
     struct buf request = { 0 };
     struct transfer transfer = { .copy = copy,
@@ -418,14 +458,15 @@ static void copy_series(struct sample_copy *copy, struct copy_peer *peer, struct
     malloc_trim(0);
     ok = ok && (samples == 0 || tsdb_load_blocks(copy->options.db, &err));
 
-    const struct log_field host = LOG_STR("peer", buf_view(&peer->host));
+    const struct log_field address = LOG_STR("peer", buf_view(&peer->address));
     const struct log_field from = LOG_TIME("from", wire_time_from_ms(window.mint));
     const struct log_field to = LOG_TIME("to", wire_time_from_ms(window.maxt));
     if (ok) {
         if (samples > 0)
             staleness_service_check_copy(copy->staleness, window.maxt, transfer.targets);
         copy_plan_copied(&copy->plan, clock_mono(), window);
-        log_info("Copied missed samples from a peer", host, from, to, LOG_INT("samples", samples));
+        log_info("Copied missed samples from a peer", address, from, to,
+                 LOG_INT("samples", samples));
     } else if (is_past_retention) {
         copy_plan_copied(&copy->plan, clock_mono(), window);
         copy_plan_forget_before(&copy->plan, window.maxt + 1);
@@ -433,7 +474,7 @@ static void copy_series(struct sample_copy *copy, struct copy_peer *peer, struct
     } else {
         copy_plan_window_failed(&copy->plan, clock_mono(), window, &err);
         if (!atomic_load(&copy->is_stopping))
-            log_warn("Failed to copy missed samples from a peer", host, from, to, LOG_ERR(&err));
+            log_warn("Failed to copy missed samples from a peer", address, from, to, LOG_ERR(&err));
     }
 
     /* If this fails, the next start only compares the window again. */
@@ -591,8 +632,10 @@ struct storage *sample_copy_storage(struct sample_copy *copy)
 
 bool sample_copy_is_enabled(const struct process *process)
 {
-    return process->options->query.replica_labels.n > 0 && process->alerting &&
-           !process->options->agent.enabled;
+    const struct options *flags = process->options;
+    const bool has_named_peers = flags->tsdb.peers.n > 0 && flags->cluster.shard_given;
+    return flags->query.replica_labels.n > 0 && (process->alerting || has_named_peers) &&
+           !flags->agent.enabled;
 }
 
 bool sample_copy_open(const struct sample_copy_options *options, struct sample_copy **out,
@@ -604,11 +647,13 @@ bool sample_copy_open(const struct sample_copy_options *options, struct sample_c
     *copy = (struct sample_copy){
         .storage = { &storage_ops },
         .options = *options,
+        .resolver = { .timeout_ms = RESOLVE_TIMEOUT_MS },
         .client = grpc_client_new(),
     };
     mutex_init(&copy->lock);
     arena_init(&copy->arena, ARENA_NO_LIMIT);
     rng_seed(&copy->rng, ~process->seed); /* The TSDB names its blocks from the seed itself. */
+    copy->process_id = 1 + rng_below(&copy->rng, INT64_MAX);
     metric_registry_add(process->registry, metrics, ARRAY_LEN(metrics), &copy->stats,
                         /*collect=*/NULL, /*arg=*/NULL);
 
@@ -645,6 +690,7 @@ void sample_copy_free(struct sample_copy *copy)
 {
     if (!copy)
         return;
+    resolver_deinit(&copy->resolver);
     grpc_client_free(copy->client);
     tls_client_release(copy->tls);
     matcher_deinit(&copy->not_loopback);

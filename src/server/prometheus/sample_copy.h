@@ -1,9 +1,11 @@
 /* Copies the samples that this server has missed from its replicas, and serves their requests for
  * the same. The design is in docs/developers/internals/sample-copy.md.
  *
- * The Alertmanager component provides the members of the shard, and each is contacted at the port
- * of the local --grpc-address. The copy runs on a thread of its own. Open, start, stop and free
- * must be called on the main thread, and the other functions may be called on any. */
+ * In combined mode, the Alertmanager component provides the members of the shard, and each is
+ * contacted at the port of the local --grpc-address. Otherwise --storage.tsdb.peer names the peers.
+ *
+ * The copy runs on a thread of its own. Open, start, stop and free must be called on the main
+ * thread, and the other functions may be called on any. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_SAMPLE_COPY_H
 #define TOCSIN_SERVER_PROMETHEUS_SAMPLE_COPY_H
 
@@ -21,6 +23,7 @@ struct sample_copy_options {
     struct tsdb *db;             /* Nothing may have been appended since it was opened. */
     struct storage *queried;     /* What the API's queries read. */
 
+    const atomic_bool *is_ready;         /* See struct prometheus_options. */
     const _Atomic int64_t *retention_ms; /* 0 means no limit. */
     _Atomic int64_t *remaining_ms;       /* Receives the length of the periods left to copy. */
 };

@@ -232,6 +232,11 @@ static const struct flag flags[] = {
       "Delete the oldest blocks when the TSDB grows beyond this size, for example 50GB. Units are "
       "powers of 1024.",
       .placeholder = "SIZE"),
+    F(STRS, tsdb.peers, "storage.tsdb.peer", NULL,
+      "gRPC address of a replica from which a server without a route copies the samples that it "
+      "missed. A host name may resolve to several servers, including this one. Requires "
+      "--cluster.shard and --query.replica-label. Repeatable.",
+      .placeholder = "HOST:PORT"),
     F(BOOL, tsdb.no_lockfile, "storage.tsdb.no-lockfile", "false",
       "Do not lock the TSDB directory. Nothing then stops a second process from opening and "
       "corrupting it."),
@@ -286,7 +291,7 @@ static const struct flag flags[] = {
       "How far back an instant selector or /federate searches for the latest sample of a series."),
     F(STRS, query.replica_labels, "query.replica-label", NULL,
       "External label that distinguishes the replicas of this server. A starting replica then "
-      "copies the samples that it missed from its cluster peers, which must serve "
+      "copies the samples that it missed from its peers, which must serve "
       "--grpc-address. The label is removed from alerts. Repeatable.",
       .placeholder = "LABEL"),
 

@@ -77,6 +77,7 @@ struct cluster_flag_values {
     bool require_secret;
     bool share_alerts;
     int64_t shard; /* The server starts only if the value fits into uint16_t. */
+    bool shard_given;
 };
 
 /* Shadow mode; see server/shadow_mode.h. */
@@ -101,6 +102,7 @@ struct tsdb_flag_values {
     struct str wal_compression_type;
     int64_t block_reload_ms;
     bool allow_overlapping_compaction;
+    struct str_list peers;
 };
 
 /* With --agent, main.c copies these over the corresponding TSDB fields. */
