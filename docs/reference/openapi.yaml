@@ -449,6 +449,8 @@ paths:
                         at: {$ref: "#/components/schemas/Time"}
                         ok: {type: boolean}
                         error: {type: string}
+                        warning: {type: string, description: The latest fault of a notification that was delivered within a day.}
+                        warningAt: {$ref: "#/components/schemas/Time"}
                         failingGroups: {type: integer, description: The firing groups whose last attempt failed.}
         "400": {$ref: "#/components/responses/Error"}
 

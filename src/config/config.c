@@ -47,6 +47,8 @@ static const struct bind receiver_fields[] = {
         struct config_receiver, mute_action,
         "Whether a notified alert is resolved while it is muted. By default it is not."),
     RECEIVER_MESSAGE_STYLE(struct config_receiver, "Overrides the global `message_style`."),
+    RECEIVER_SUBSTITUTE_MESSAGE(struct config_receiver,
+                                "Overrides the global `substitute_message`."),
     RECEIVERS(KIND)
 };
 
@@ -997,6 +999,14 @@ bool config_receiver_is_actionable(const struct config *config,
     if (receiver->message_style == MESSAGE_STYLE_UNSET)
         return config->global.receivers.message_style == MESSAGE_STYLE_ACTIONABLE;
     return receiver->message_style == MESSAGE_STYLE_ACTIONABLE;
+}
+
+bool config_receiver_allows_substitute(const struct config *config,
+                                       const struct config_receiver *receiver)
+{
+    if (receiver->substitute_message == TRISTATE_ABSENT)
+        return config->global.receivers.substitute_message != TRISTATE_FALSE;
+    return receiver->substitute_message == TRISTATE_TRUE;
 }
 
 static struct notify_window window_of(const struct named_interval_config *named)

@@ -93,6 +93,7 @@ struct config_receiver {
     struct delayed_receiver *fallback; /* NULL if there is none. */
     enum mute_action mute_action;
     enum message_style message_style; /* If unset, the global one applies. */
+    enum tristate substitute_message; /* If absent, the global one applies. */
     struct config_integrations kinds[RECEIVER_KINDS];
 };
 
@@ -207,6 +208,10 @@ size_t config_integrations_count(const struct config *config, struct str name);
 /* Returns true if the receiver's own or inherited message_style is actionable. */
 bool config_receiver_is_actionable(const struct config *config,
                                    const struct config_receiver *receiver);
+
+/* Returns true unless the receiver's own or inherited substitute_message is false. */
+bool config_receiver_allows_substitute(const struct config *config,
+                                       const struct config_receiver *receiver);
 
 /* Appends the effective Alertmanager configuration as YAML, with secrets shown as <secret>. The
  * status API returns it as config.original. The settings of an extensions file are left out,

@@ -9,6 +9,7 @@
 
 struct global_extension {
     enum message_style message_style;
+    enum tristate substitute_message;
     uint32_t line;
 };
 
@@ -20,6 +21,7 @@ struct receiver_extension {
     size_t escalation_count;
     enum mute_action mute_action;
     enum message_style message_style;
+    enum tristate substitute_message;
     bool has_route; /* It has steps, and a route notifies the receiver. */
 };
 
@@ -41,6 +43,8 @@ struct sections {
 
 static const struct bind global_fields[] = {
     RECEIVER_MESSAGE_STYLE(struct global_extension, "Style of the default messages."),
+    RECEIVER_SUBSTITUTE_MESSAGE(struct global_extension,
+                                "Whether an undeliverable message is replaced; true if absent."),
 };
 static const struct bind_type global_bind = BIND_TYPE(
     struct global_extension, global_fields, .line_offset = offsetof(struct global_extension, line));
@@ -54,6 +58,8 @@ static const struct bind receiver_fields[] = {
     RECEIVER_MUTE_ACTION(struct receiver_extension, mute_action,
                          "Whether a notified alert is resolved while it is muted."),
     RECEIVER_MESSAGE_STYLE(struct receiver_extension, "Overrides the global `message_style`."),
+    RECEIVER_SUBSTITUTE_MESSAGE(struct receiver_extension,
+                                "Overrides the global `substitute_message`."),
 };
 static const struct bind_type receiver_bind =
     BIND_TYPE(struct receiver_extension, receiver_fields,
@@ -234,6 +240,15 @@ static void extend_style(struct loader *loader, enum message_style *style,
         warn_of_override(loader, line, "message_style");
 }
 
+static void extend_substitute(struct loader *loader, enum tristate *setting,
+                              enum tristate extension, uint32_t line)
+{
+    if (*setting == TRISTATE_ABSENT)
+        *setting = extension;
+    else if (extension != TRISTATE_ABSENT)
+        warn_of_override(loader, line, "substitute_message");
+}
+
 /* Returns a receiver of the main configuration. Records an error and returns NULL if there is none
  * with this name. */
 static struct config_receiver *resolve_receiver(struct loader *loader, struct config *config,
@@ -264,6 +279,8 @@ static void extend_receiver(struct loader *loader, struct config *config,
     else if (entry->mute_action != MUTE_ACTION_UNSET)
         warn_of_override(loader, entry->line, "mute_action");
     extend_style(loader, &receiver->message_style, entry->message_style, entry->line);
+    extend_substitute(loader, &receiver->substitute_message, entry->substitute_message,
+                      entry->line);
 
     size_t kept = 0;
     for (size_t i = 0; i < entry->escalation_count; i++) {
@@ -339,6 +356,8 @@ static void extend_alerting(struct loader *loader, struct config *config)
         config_cursor_section(&loader->cursor, "global");
         extend_style(loader, &config->global.receivers.message_style, global->message_style,
                      global->line);
+        extend_substitute(loader, &config->global.receivers.substitute_message,
+                          global->substitute_message, global->line);
     }
 
     config_cursor_section(&loader->cursor, "receivers");

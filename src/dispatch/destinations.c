@@ -85,6 +85,7 @@ void dispatch_destination_release(struct destinations *all, struct destination *
         return;
     map64_remove(&all->by_id, destination_id(to->name));
     buf_deinit(&to->last.error);
+    buf_deinit(&to->sent_warning);
     mem_free(to);
 }
 
@@ -170,6 +171,9 @@ struct outcome_stats *dispatch_outcome_stats(struct dispatch *dispatcher)
 
 /* ---- Last attempts ---- */
 
+/* The warning of a delivered notification is listed for this long. */
+#define SENT_WARNING_MS (24 * 60 * 60 * 1000)
+
 static void update_times(struct attempt_times *times, struct last_attempt attempt)
 {
     times->sent_at = max_i64(times->sent_at, attempt.sent_at);
@@ -233,9 +237,13 @@ struct dispatch_attempts dispatch_list_attempts(const struct dispatch *dispatche
         if (!to->is_configured || (!to->last.sent_at && !to->last.failed_at))
             continue;
         ARENA_RESERVE(arena, list.integrations, capacity, list.integrations_count + 1);
-        list.integrations[list.integrations_count++] =
-            (struct integration_attempt){ arena_str(arena, to->name.integration),
-                                          copy_times(&to->last, arena) };
+        struct integration_attempt row = { .name = arena_str(arena, to->name.integration),
+                                           .last = copy_times(&to->last, arena) };
+        if (to->sent_warning_at > wire_time_to_ms(dispatcher->wall) - SENT_WARNING_MS) {
+            row.warning = arena_str(arena, buf_view(&to->sent_warning));
+            row.warning_at = to->sent_warning_at;
+        }
+        list.integrations[list.integrations_count++] = row;
     }
 
     capacity = 0;

@@ -240,6 +240,8 @@ struct group_attempt {
 struct integration_attempt {
     struct str name; /* An integration appears once for each of its destinations. */
     struct last_attempt last;
+    struct str warning; /* The latest of a notification that was delivered within a day. */
+    wall_ms warning_at; /* 0 if there is none. */
 };
 struct dispatch_attempts {
     struct group_attempt *groups;

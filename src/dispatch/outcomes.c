@@ -494,11 +494,31 @@ static void on_failed(void *arg, const struct notify_failed_attempt *attempt)
         dispatch_destination_failed(all, to, dispatcher->now, attempt);
 }
 
+static void keep_sent_warning(struct destination *to, wall_ms at, struct str warning)
+{
+    if (warning.n == 0 || at < to->sent_warning_at)
+        return;
+    to->sent_warning_at = at;
+    buf_reset(&to->sent_warning);
+    buf_str(&to->sent_warning, warning);
+}
+
+static void on_warned(void *arg, struct str group_key, const struct nflog_receiver *receiver,
+                      struct str warning)
+{
+    struct dispatch *dispatcher = arg;
+    struct destination *to =
+        dispatch_destination_find(&dispatcher->destinations, group_key, receiver);
+    if (to)
+        keep_sent_warning(to, wire_time_to_ms(dispatcher->wall), warning);
+}
+
 struct notify_observer dispatch_outcomes_observer(struct dispatch *dispatcher)
 {
     return (struct notify_observer){ .sent = on_sent,
                                      .merged = apply_stored_entry,
                                      .failed = on_failed,
+                                     .warned = on_warned,
                                      .health_changed = dispatch_destination_health_changed,
                                      .arg = dispatcher };
 }
@@ -682,6 +702,8 @@ static void adopt_attempt(struct dispatch *dispatcher, const struct history_even
     struct last_attempt attempt = { .sent_at = event->at };
     if (event->kind == HISTORY_FAILED)
         attempt = (struct last_attempt){ .failed_at = event->at, .error = event->text };
+    else
+        keep_sent_warning(to, event->at, event->text);
     dispatch_destination_attempted(&dispatcher->destinations, to, event->group, attempt);
 
     const enum outcome_reason reason = event->seconds > 0 ? REASON_UNANSWERED : REASON_FAILED;

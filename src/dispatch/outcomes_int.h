@@ -20,6 +20,11 @@ struct destination {
     uint64_t alerts_max;
     struct attempt_times last;
 
+    /* The latest warning of a delivered notification. Later successes do not clear it, because a
+     * mistake may show only with certain alerts. */
+    struct buf sent_warning;
+    wall_ms sent_warning_at;
+
     /* The series, which a receiver's destinations of one type share. They need is_configured. */
     struct counter *counts[OUTCOMES], *undelivered;
     struct histogram *delay;

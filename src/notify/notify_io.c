@@ -7,6 +7,13 @@
  * The HTTP client reserves connection slots for each integration. An email is rendered, and
  * reported as started, when it gets an SMTP session.
  *
+ * An attempt can start its integration again with another message, and makes each change once:
+ *
+ *  - A rejected actionable message is followed by the one in Alertmanager's style.
+ *  - A message with an enum content_fault is followed by a substitute (substitute.h).
+ *  - A substitute that cannot be rendered or is rejected is followed by the message that it
+ *    replaced, if that has not been tried. A substitute thus never costs a notification.
+ *
  * Route labels are rendered once per attempt, before the first step. Renderers are cached per
  * template set, so that templates are compiled once; the least recently used renderer is evicted.
  *
@@ -30,6 +37,7 @@
 #include "io/smtp_client/smtp_client.h"
 #include "notify/render/render_data.h"
 #include "notify/send.h"
+#include "notify/substitute.h"
 #include "notify/test_report.h"
 
 #include <time.h>
@@ -51,6 +59,14 @@ METRIC_GLOBAL(COUNTER, style_rejections, "tocsin_notification_style_rejections_t
               "Number of notifications that failed in the actionable style and were then delivered "
               "in Alertmanager's.");
 
+static struct metric_vec *substitutes;
+METRIC_GLOBAL(COUNTER, substitutes, "tocsin_notification_substitutes_total",
+              "Number of substitutes that were delivered because the configured message could not "
+              "be rendered, was too large or was rejected.",
+              .vec_labels = "integration");
+
+enum message_choice { CHOICE_CONFIGURED, CHOICE_SUBSTITUTE };
+
 /* The state of an attempt, allocated in its arena. */
 struct attempt_state {
     struct send_attempt send;
@@ -66,6 +82,8 @@ struct attempt_state {
     bool may_have_arrived;  /* A request was sent, and the receiver has not refused it. */
     bool withdrawn;         /* No further request may follow the one that was sent. */
     struct str style_error; /* Why the actionable message failed, if the default one replaced it. */
+    bool may_substitute;    /* A substitute is allowed, and none has been rendered. */
+    bool skipped_request;   /* The substitute took the place of a request that was ready. */
 };
 
 /* An attempt, until its result is reported. */
@@ -170,6 +188,13 @@ static void route_label_failed(void *arg, struct str name, const struct err *err
                                err);
 }
 
+/* Returns a name such as "slack[0]". */
+static struct str integration_name(struct active_attempt *attempt)
+{
+    const struct notify_integration *integration = attempt->spec.integration;
+    return arena_printf(&attempt->arena, "%s[%u]", integration->name, integration->idx);
+}
+
 static struct counter *template_errors_of(const char *integration)
 {
     const struct str label = str_c(integration);
@@ -190,12 +215,10 @@ static struct str report_template_error(struct active_attempt *attempt, struct s
                field = attempt->state->send.template_error_field;
     struct str text = arena_printf(&attempt->arena, "%.*s%s%.*s", STR_ARG(field),
                                    field.n ? ": " : "", STR_ARG(cause));
-    const struct notify_integration *integration = attempt->spec.integration;
-    counter_add_shared(template_errors_of(integration->name), 1);
+    counter_add_shared(template_errors_of(attempt->spec.integration->name), 1);
     log_error("Failed to render notification template",
               LOG_STR("receiver", attempt->spec.notification->receiver),
-              LOG_STR("integration",
-                      arena_printf(&attempt->arena, "%s[%u]", integration->name, integration->idx)),
+              LOG_STR("integration", integration_name(attempt)),
               LOG_STR("aggrGroup", attempt->spec.notification->group_key), LOG_STR("err", text));
 
     if (error.n == 0)
@@ -206,10 +229,38 @@ static struct str report_template_error(struct active_attempt *attempt, struct s
                         STR_ARG(error), STR_ARG(text));
 }
 
+static struct counter *substitutes_of(const char *integration)
+{
+    const struct str label = str_c(integration);
+    return metric_vec_counter(substitutes, &label);
+}
+
+/* Logs and counts a delivered substitute. Returns `error`, which is empty after a success, with the
+ * fault of the configured message added. */
+static struct str report_substitute(struct active_attempt *attempt, struct str error)
+{
+    const struct str cause = str_trim(attempt->state->send.fault_error);
+    if (str_contains(error, cause))
+        return error;
+    if (error.n > 0)
+        return arena_printf(&attempt->arena, "%.*s; this was a substitute after the error: %.*s",
+                            STR_ARG(str_trim(error)), STR_ARG(cause));
+
+    counter_add_shared(substitutes_of(attempt->spec.integration->name), 1);
+    log_warn("Sent a substitute because the configured message could not be delivered",
+             LOG_STR("receiver", attempt->spec.notification->receiver),
+             LOG_STR("integration", integration_name(attempt)),
+             LOG_STR("aggrGroup", attempt->spec.notification->group_key), LOG_STR("err", cause));
+    return arena_printf(&attempt->arena, "as a substitute after the error: %.*s", STR_ARG(cause));
+}
+
 static void report_result(struct active_attempt *attempt, enum send_outcome outcome,
                           const struct send_error *why, double seconds)
 {
-    if (outcome == SEND_DONE && attempt->state->style_error.n > 0) {
+    struct str error = outcome == SEND_DONE ? STR_EMPTY : err_text(&why->err);
+    if (attempt->state->send.is_substitute) {
+        error = report_substitute(attempt, error);
+    } else if (outcome == SEND_DONE && attempt->state->style_error.n > 0) {
         counter_add_shared(&style_rejections, 1);
         log_warn("Sent the default message because the receiver did not accept the actionable one",
                  LOG_STR("receiver", attempt->spec.notification->receiver),
@@ -222,8 +273,7 @@ static void report_result(struct active_attempt *attempt, enum send_outcome outc
         .outcome = outcome,
         .reason = why->reason,
         .retry_after_ms = why->retry_after_ms,
-        .error =
-            report_template_error(attempt, outcome == SEND_DONE ? STR_EMPTY : err_text(&why->err)),
+        .error = report_template_error(attempt, error),
         .data = attempt->state->send.data,
         .data_count = attempt->state->send.data_count,
         .seconds = seconds,
@@ -243,6 +293,7 @@ static void hide_variables(struct active_attempt *attempt, struct err *err)
 
     state->send.template_error =
         env->hide(env->hide_arg, &attempt->arena, state->send.template_error);
+    state->send.fault_error = env->hide(env->hide_arg, &attempt->arena, state->send.fault_error);
     state->style_error = env->hide(env->hide_arg, &attempt->arena, state->style_error);
     const struct str text = env->hide(env->hide_arg, &attempt->arena, err_text(err));
     if (!str_eq(text, err_text(err)))
@@ -272,6 +323,46 @@ static void finish_cancelled(struct active_attempt *attempt)
     struct send_error why = { .reason = SEND_REASON_CANCELED };
     err_set(&why.err, ERR_CANCELLED, "context canceled");
     finish_attempt(attempt, SEND_RETRY, &why);
+}
+
+/* ---- the choice of the message ---- */
+
+/* Sets the attempt's receiver data to a copy of `data` without the defect of an earlier message. */
+static void inherit_data(struct send_attempt *send, const struct nflog_value *data, size_t count)
+{
+    send->data = arena_alloc_array(send->arena, count, sizeof *send->data);
+    send->data_count = 0;
+    for (size_t i = 0; i < count; i++)
+        if (!str_eq(data[i].key, STR(SEND_DEFECT_KEY)))
+            send->data[send->data_count++] = data[i];
+}
+
+/* Resets the integration, so that it renders the chosen message next. The configured one has
+ * Alertmanager's style once style_error is set. */
+static void choose_message(struct active_attempt *attempt, enum message_choice choice)
+{
+    struct attempt_state *state = attempt->state;
+    struct send_attempt *send = &state->send;
+    send->config = attempt->spec.integration->config;
+    send->is_substitute = choice == CHOICE_SUBSTITUTE;
+    if (send->is_substitute) {
+        send->config = substitute_config(send);
+        send->is_actionable = true;
+        state->may_substitute = false;
+    } else {
+        send->is_actionable = attempt->spec.receiver->is_actionable && send->type->styled_fields &&
+                              state->style_error.n == 0;
+    }
+
+    send->message = NULL;
+    send->state = 0;
+    send->memory = NULL;
+    inherit_data(send, send->data, send->data_count);
+}
+
+static bool needs_substitute(const struct attempt_state *state)
+{
+    return state->may_substitute && state->send.fault != CONTENT_OK;
 }
 
 /* ---- one request ---- */
@@ -345,6 +436,7 @@ static void smtp_done(void *arg, const struct smtp_result *result)
     attempt->state->may_have_arrived |= result->is_unanswered;
     *response = (struct send_response){ .arrived = result->delivered,
                                         .smtp_retry = result->retry,
+                                        .smtp_too_large = result->is_too_large,
                                         .err = result->err };
     step_attempt(attempt, response);
 }
@@ -383,7 +475,15 @@ static bool render_email(void *arg, struct smtp_job *job, struct err *err)
     const struct smtp_job *original = state->request.smtp;
     state->step_began_us = clock_thread_cpu_us();
     state->send.renderer = renderer_for(attempt->io, state->send.env);
-    const bool ok = !original->render || original->render(original->render_arg, job, err);
+    bool ok = original->render(original->render_arg, job, err);
+    if (needs_substitute(state)) {
+        choose_message(attempt, CHOICE_SUBSTITUTE);
+        ok = original->render(original->render_arg, job, err);
+
+        /* Only an address can fail here, and the configured message has the same error. */
+        if (!ok)
+            choose_message(attempt, CHOICE_CONFIGURED);
+    }
     report_step(attempt, (struct notify_step){ 0 });
     on_request_started(attempt);
     return ok;
@@ -528,21 +628,24 @@ static void mask_request_secrets(struct arena *arena, const struct send_request 
     map64_deinit(&fragments);
 }
 
+/* Some services report a client error with status 200. A firewall that inspects the content
+ * responds with 403. */
+static bool is_client_error(const struct send_response *response, enum send_reason reason)
+{
+    return response->arrived && response->status != 429 &&
+           (reason == SEND_REASON_CLIENT || response->status == 403);
+}
+
 /* Returns true if a failed request had an actionable message, and the default message might
  * succeed in its place. */
 static bool may_reject_style(const struct active_attempt *attempt,
                              const struct send_request *request,
                              const struct send_response *response, enum send_reason reason)
 {
-    const struct attempt_state *state = attempt->state;
-    if (!state->send.message || state->withdrawn ||
-        !mono_before(clock_mono(), attempt->spec.deadline))
+    if (!attempt->state->send.message)
         return false;
-
-    /* Some services report a client error with status 200. A firewall that inspects the content
-     * responds with 403. */
-    if (response->arrived && (reason == SEND_REASON_CLIENT || response->status == 403))
-        return response->status != 429;
+    if (is_client_error(response, reason))
+        return true;
 
     /* Other errors are usually temporary, so the actionable message is retried once first. A
      * service that is unavailable then gets the default message only once. */
@@ -552,16 +655,54 @@ static bool may_reject_style(const struct active_attempt *attempt,
     return is_server_error && attempt->spec.number > 1;
 }
 
-/* Starts the integration again without the actionable style. err is the reason. */
-static void restart_in_default_style(struct active_attempt *attempt, const struct err *err)
+/* Chooses another message after the first step, if the rendered one cannot be delivered. Returns
+ * false if the outcome of the step stands. */
+static bool replace_unsent_message(struct active_attempt *attempt, enum send_outcome outcome)
 {
     struct attempt_state *state = attempt->state;
-    state->style_error = arena_str(&attempt->arena, err_text(err));
-    state->send.is_actionable = false;
-    state->send.message = NULL;
-    state->send.state = 0;
-    state->send.memory = NULL;
-    step_attempt(attempt, /*response=*/NULL);
+    if (needs_substitute(state)) {
+        state->skipped_request = outcome == SEND_REQUEST;
+        choose_message(attempt, CHOICE_SUBSTITUTE);
+        return true;
+    }
+    if (state->send.is_substitute && outcome != SEND_REQUEST) {
+        choose_message(attempt, CHOICE_CONFIGURED);
+        return true;
+    }
+    return false;
+}
+
+/* Chooses another message after a failed request. Returns false if none might succeed. */
+static bool replace_failed_message(struct active_attempt *attempt,
+                                   const struct send_request *request,
+                                   const struct send_response *response,
+                                   const struct send_error *why)
+{
+    struct attempt_state *state = attempt->state;
+    if (state->withdrawn || !mono_before(clock_mono(), attempt->spec.deadline))
+        return false;
+
+    if (state->send.is_substitute) {
+        if (!state->skipped_request || !is_client_error(response, why->reason))
+            return false;
+        choose_message(attempt, CHOICE_CONFIGURED);
+        return true;
+    }
+
+    if (may_reject_style(attempt, request, response, why->reason)) {
+        state->style_error = arena_str(&attempt->arena, err_text(&why->err));
+        choose_message(attempt, CHOICE_CONFIGURED);
+        return true;
+    }
+
+    if (response->status == 413 || response->smtp_too_large)
+        send_record_fault(&state->send, CONTENT_TOO_LARGE, "%s", why->err.text);
+    else if (response->status == 400 || response->status == 422)
+        send_record_fault(&state->send, CONTENT_REJECTED, "%s", why->err.text);
+    if (!needs_substitute(state))
+        return false;
+    choose_message(attempt, CHOICE_SUBSTITUTE);
+    return true;
 }
 
 /* Returns the pause that a response asks for, or 0. A date refers to the receiver's clock. */
@@ -602,8 +743,11 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
 
     /* An integration retries after a success status only if it cannot read the response. */
     state->may_have_arrived |= outcome == SEND_RETRY && response && response->status / 100 == 2;
-    if (has_failed && response && may_reject_style(attempt, &answered, response, why.reason)) {
-        restart_in_default_style(attempt, &why.err);
+    const bool has_other_message =
+        response ? has_failed && replace_failed_message(attempt, &answered, response, &why)
+                 : replace_unsent_message(attempt, outcome);
+    if (has_other_message) {
+        step_attempt(attempt, /*response=*/NULL);
         return;
     }
 
@@ -679,19 +823,17 @@ static void begin_attempt(struct active_attempt *attempt)
 
     state->send = (struct send_attempt){ .env = io->options.env(spec->receivers),
                                          .type = spec->integration->type,
-                                         .config = spec->integration->config,
                                          .notification = spec->notification,
                                          .cache = io->cache,
                                          .rendering = io->options.rendering,
                                          .rendering_arg = io->options.arg,
                                          .arena = &attempt->arena };
-    state->send.is_actionable = spec->receiver->is_actionable && state->send.type->styled_fields;
+    choose_message(attempt, CHOICE_CONFIGURED);
+    inherit_data(&state->send, spec->notification->data, spec->notification->data_count);
 
-    state->send.data = arena_alloc_array(&attempt->arena, spec->notification->data_count,
-                                         sizeof *state->send.data);
-    for (size_t i = 0; i < spec->notification->data_count; i++)
-        if (!str_eq(spec->notification->data[i].key, STR(SEND_DEFECT_KEY)))
-            state->send.data[state->send.data_count++] = spec->notification->data[i];
+    /* A test and a shadow exist to find the faults that a substitute would work around. */
+    state->may_substitute = spec->receiver->allows_substitute && state->send.type->has_substitute &&
+                            !attempt->report && !io->options.render_only;
 
     struct file_source sources[SEND_FILES_MAX];
     send_list_files(&state->send);
@@ -797,8 +939,11 @@ struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *
 
 void notify_io_init_metrics(void)
 {
-    for (size_t i = 0; i < RECEIVER_KINDS; i++)
+    for (size_t i = 0; i < RECEIVER_KINDS; i++) {
         (void)template_errors_of(receiver_types[i]->name);
+        if (receiver_types[i]->has_substitute)
+            (void)substitutes_of(receiver_types[i]->name);
+    }
 }
 
 void notify_io_free(struct notify_io *io)

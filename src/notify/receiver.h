@@ -69,10 +69,11 @@ struct send_response {
     int status;
     const struct http_header *headers;
     size_t headers_count;
-    struct str body; /* May be truncated, except with status 2xx and reads_success. */
-    struct err err;  /* Transport error, in Go's wording. */
-    bool timed_out;  /* The request's timeout_ms expired. */
-    bool smtp_retry; /* An email delivery failed temporarily. */
+    struct str body;     /* May be truncated, except with status 2xx and reads_success. */
+    struct err err;      /* Transport error, in Go's wording. */
+    bool timed_out;      /* The request's timeout_ms expired. */
+    bool smtp_retry;     /* An email delivery failed temporarily. */
+    bool smtp_too_large; /* The mail server refused the size of the message. */
 };
 
 struct send_error {
@@ -82,6 +83,7 @@ struct send_error {
 };
 
 struct message;
+struct render_data;
 struct send_render;
 struct send_cache;
 struct template_set;
@@ -117,6 +119,9 @@ struct send_file {
     const struct err *err; /* NULL if the file was read. */
 };
 
+/* Why the configured message cannot be delivered. */
+enum content_fault { CONTENT_OK, CONTENT_TEMPLATE_ERROR, CONTENT_TOO_LARGE, CONTENT_REJECTED };
+
 struct send_attempt {
     const struct receiver_env *env;
     const struct receiver_type *type;
@@ -139,6 +144,11 @@ struct send_attempt {
     bool is_preview; /* Secrets are placeholders, and the first request is shown instead of sent. */
     bool is_actionable; /* message_style is actionable, and the receiver has not rejected it. */
     const struct message *message; /* Set once the attempt has used that style. */
+
+    enum content_fault fault; /* The first one of the attempt. */
+    struct str fault_error;   /* Describes it to operators. No message may contain it. */
+    bool is_substitute;       /* See substitute.h. This implies is_actionable. */
+    const struct render_data *template_data; /* That of the last message, for its substitute. */
 
     /* The driver reads the files that send_list_files() names before the first step. */
     struct send_file files[SEND_FILES_MAX];
@@ -184,6 +194,9 @@ struct receiver_type {
 
     /* Ends with a zeroed entry. It is NULL if message_style has no effect on the integration. */
     const struct styled_field *styled_fields;
+
+    /* The integration can send a substitute (substitute.h). This requires styled_fields. */
+    bool has_substitute;
 
     /* Inherits global settings and validates config, allocating in the configuration's arena. */
     bool (*finish)(void *config, const struct receiver_defaults *global, struct arena *a,

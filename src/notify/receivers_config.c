@@ -125,6 +125,8 @@ static const struct bind defaults_fields[] = {
     GLOBAL(BIND_STR, mattermost_webhook_url_file, "File that contains the Mattermost webhook URL."),
     RECEIVER_MESSAGE_STYLE(struct receiver_defaults,
                            "Style of the default messages; `alertmanager` if absent."),
+    RECEIVER_SUBSTITUTE_MESSAGE(struct receiver_defaults,
+                                "Whether an undeliverable message is replaced; true if absent."),
 };
 
 const struct bind_type receiver_defaults_bind =

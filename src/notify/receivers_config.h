@@ -36,6 +36,10 @@ extern const char *const receiver_message_style_names[];
     BIND_ENUM(struct_, message_style, "message_style", doc_, receiver_message_style_names,         \
               "unknown message_style ")
 
+/* The schema entry for the field substitute_message (substitute.h). */
+#define RECEIVER_SUBSTITUTE_MESSAGE(struct_, doc_)                                                 \
+    BIND_TRISTATE(struct_, substitute_message, "substitute_message", doc_)
+
 /* The first member of every integration's configuration struct. */
 struct receiver_common {
     bool send_resolved;
@@ -73,6 +77,7 @@ struct receiver_defaults {
         rocketchat_token_id_file;
     struct str mattermost_webhook_url, mattermost_webhook_url_file;
     enum message_style message_style;
+    enum tristate substitute_message;
 };
 
 /* The schema, which is inlined into `global` after resolve_timeout. */

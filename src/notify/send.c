@@ -24,11 +24,28 @@ static bool report_rendering(void *arg, uint64_t steps, struct err *err)
     return true;
 }
 
+/* These sentences are fixed, because an error can quote what their readers should not see. */
+static const struct str substitute_reasons[] = {
+    [CONTENT_TEMPLATE_ERROR] =
+        STR_INIT("Substitute: the configured message could not be rendered."),
+    [CONTENT_TOO_LARGE] = STR_INIT("Substitute: the configured message was too large."),
+    [CONTENT_REJECTED] = STR_INIT("Substitute: the configured message was rejected."),
+};
+
 void send_render_init(struct send_render *render, struct send_attempt *attempt, size_t alerts_max)
 {
     *render = (struct send_render){ .attempt = attempt, .bytes_left = SEND_TEXT_BYTES_MAX };
-    render_data_from(attempt->arena, attempt->notification, alerts_max, attempt->env->local_zone,
-                     &render->data);
+    if (attempt->is_substitute) {
+        /* The memory that is reserved for a large group has no room for a second copy. */
+        render->data = *attempt->template_data;
+        render->data.substitute_reason = substitute_reasons[attempt->fault];
+    } else {
+        struct render_data *data = ARENA_NEW(attempt->arena, struct render_data);
+        render_data_from(attempt->arena, attempt->notification, alerts_max,
+                         attempt->env->local_zone, data);
+        attempt->template_data = data;
+        render->data = *data;
+    }
     render->data.route_labels = attempt->route_labels;
 
     /* A NULL array would be written as JSON null instead of {}. */
@@ -67,6 +84,18 @@ void send_record_template_error(struct send_attempt *attempt, struct str field,
         return;
     attempt->template_error = arena_str(attempt->arena, err_text(err));
     attempt->template_error_field = arena_str(attempt->arena, field);
+}
+
+void send_record_fault(struct send_attempt *attempt, enum content_fault fault, const char *fmt, ...)
+{
+    if (attempt->fault != CONTENT_OK)
+        return;
+
+    va_list ap;
+    va_start(ap, fmt);
+    attempt->fault = fault;
+    attempt->fault_error = arena_vprintf(attempt->arena, fmt, ap);
+    va_end(ap);
 }
 
 static struct str string_field(const struct send_attempt *attempt, const struct bind *field)
@@ -108,9 +137,12 @@ static void hide_template_error(struct err *err)
     err_set(err, err->code, "%.*s: the secret value cannot be rendered", STR_ARG(position));
 }
 
+/* The flags of render_template(). */
+enum { RENDER_HTML = 1, RENDER_REQUIRED = 2 };
+
 /* Renders a template. If it exceeds a limit, retries with fewer alerts, because a large alert storm
  * must still be notified. The result is still longer than most services accept. */
-static struct str render_template(struct send_render *render, struct str text, bool html)
+static struct str render_template(struct send_render *render, struct str text, unsigned flags)
 {
     if (render->failed || text.n == 0)
         return STR_EMPTY;
@@ -119,12 +151,15 @@ static struct str render_template(struct send_render *render, struct str text, b
     if (styled)
         return styled->render(render);
 
+    const bool html = flags & RENDER_HTML;
+    const bool is_optional = render->attempt->is_substitute && !(flags & RENDER_REQUIRED);
     struct buf b = { 0 };
     struct render_data data = render->data;
     struct template_run run = { .data = render_data_value(&data),
                                 .now = render->attempt->now,
                                 .hooks = &render->hooks,
-                                .output_bytes_max = render->bytes_left,
+                                .output_bytes_max =
+                                    is_optional ? SEND_OPTIONAL_BYTES_MAX : render->bytes_left,
                                 .plain_errors = true };
 
     for (;;) {
@@ -138,8 +173,18 @@ static struct str render_template(struct send_render *render, struct str text, b
         buf_reset(&b);
     }
 
+    if (is_optional) {
+        if (render->failed)
+            buf_reset(&b);
+        render->failed = false;
+        return arena_str_take(render->attempt->arena, &b);
+    }
+
     if (render->failed) {
-        send_record_template_error(render->attempt, field_of(render->attempt, text), &render->err);
+        const struct str field = field_of(render->attempt, text);
+        send_record_template_error(render->attempt, field, &render->err);
+        send_record_fault(render->attempt, CONTENT_TEMPLATE_ERROR, "%.*s%s%s", STR_ARG(field),
+                          field.n ? ": " : "", render->err.text);
         send_data_set(render->attempt, STR(SEND_DEFECT_KEY), STR(SEND_DEFECT_TEMPLATE));
     }
     if (!render->failed && data.alerts_count < render->data.alerts_count)
@@ -155,12 +200,22 @@ static struct str render_template(struct send_render *render, struct str text, b
 
 struct str send_text(struct send_render *render, struct str text)
 {
-    return render_template(render, text, /*html=*/false);
+    return render_template(render, text, /*flags=*/0);
 }
 
 struct str send_html(struct send_render *render, struct str text)
 {
-    return render_template(render, text, /*html=*/true);
+    return render_template(render, text, RENDER_HTML);
+}
+
+struct str send_required(struct send_render *render, struct str text)
+{
+    return render_template(render, text, RENDER_REQUIRED);
+}
+
+struct str send_required_html(struct send_render *render, struct str text)
+{
+    return render_template(render, text, RENDER_REQUIRED | RENDER_HTML);
 }
 
 struct str send_field(struct send_render *render, struct str text, const char *name_fmt, ...)
@@ -183,8 +238,9 @@ const struct styled_field *send_styled_field(const struct send_attempt *attempt,
     if (!attempt->is_actionable)
         return NULL;
     for (const struct styled_field *field = attempt->type->styled_fields; field->render; field++)
-        if (str_eq(text, str_c(field->default_text)))
-            return template_uses_file(attempt->env->templates, text) ? NULL : field;
+        if (str_eq(text, str_c(field->default_text)) &&
+            (attempt->is_substitute || !template_uses_file(attempt->env->templates, text)))
+            return field;
     return NULL;
 }
 
@@ -240,7 +296,8 @@ struct str send_footer(struct send_render *render, enum message_format format, s
 
 struct str send_main_text(struct send_render *render, enum message_format format, struct str text)
 {
-    const struct str rendered = render_template(render, text, format == MESSAGE_TELEGRAM_HTML);
+    const struct str rendered =
+        format == MESSAGE_TELEGRAM_HTML ? send_html(render, text) : send_text(render, text);
     const struct str parts[] = { rendered, send_footer(render, format, text, rendered) };
     if (parts[1].n == 0)
         return rendered;
@@ -528,6 +585,10 @@ enum send_outcome send_hook_step(struct send_attempt *attempt, const struct send
     struct str body = hook->build_body(attempt, &render);
     if (render.failed)
         return send_template_failed(why, &render, /*prefix=*/"");
+    if (hook->refused_bytes > 0 && body.n >= hook->refused_bytes)
+        send_record_fault(attempt, CONTENT_TOO_LARGE,
+                          "the message is too large: it has %zu bytes, and the limit is %zu",
+                          body.n, hook->refused_bytes);
 
     if (!send_secret(attempt, &url, hook->url_file, /*trim=*/true, "read webhook_url_file", why))
         return SEND_FAIL;

@@ -21,6 +21,8 @@
 #define SEND_TEXT_BYTES_MAX (16 * 1024 * 1024)
 /* Size allowed per field once the total is reached. */
 #define SEND_FIELD_BYTES_MIN (64 * 1024)
+/* Size allowed for an optional field of a substitute. */
+#define SEND_OPTIONAL_BYTES_MAX 8000
 
 /* State for rendering a series of fields. After the first failure, all later fields are empty. */
 struct send_render {
@@ -37,15 +39,26 @@ struct send_render {
 void send_record_template_error(struct send_attempt *attempt, struct str field,
                                 const struct err *err);
 
+/* Records why the configured message cannot be delivered, unless the attempt already has a fault.
+ * The integration continues as if there were no substitute, and the driver decides. */
+void send_record_fault(struct send_attempt *attempt, enum content_fault fault, const char *fmt, ...)
+    PRINTF_LIKE(3, 4);
+
 /* Prepares render for the first alerts_max alerts of the notification, or all if it is 0. */
 void send_render_init(struct send_render *render, struct send_attempt *attempt, size_t alerts_max);
 
 /* Renders a template. If it exceeds a limit, it is rendered again with fewer alerts. On failure,
- * sets render->failed and returns the partial output. */
+ * sets render->failed and returns the partial output. A substitute gets an empty string instead,
+ * and only render->err is set. */
 struct str send_text(struct send_render *render, struct str text);
 
 /* Like send_text(), with HTML escaping. */
 struct str send_html(struct send_render *render, struct str text);
+
+/* Like send_text() and send_html(), for a value without which a substitute must not be sent, such
+ * as its destination or its credentials. */
+struct str send_required(struct send_render *render, struct str text);
+struct str send_required_html(struct send_render *render, struct str text);
 
 /* Like send_text(), but prefixes the error with the formatted field name. */
 struct str send_field(struct send_render *render, struct str text, const char *name_fmt, ...)
@@ -61,7 +74,7 @@ MUST_CHECK bool send_tree_json(struct send_render *render, const struct yaml_nod
 
 /* Returns the entry by which send_text() and send_html() replace a template. Returns NULL if the
  * attempt has another style, if the text is not a default, or if a template file redefines a part
- * of it. */
+ * of it. A substitute disregards the template files. */
 const struct styled_field *send_styled_field(const struct send_attempt *attempt, struct str text);
 
 /* Returns the message for all alerts of the notification. It is built once per attempt. */
@@ -173,7 +186,12 @@ void send_header(struct send_request *next, struct str name, struct str value);
 struct send_hook {
     struct str url, url_file;
     struct str (*build_body)(struct send_attempt *attempt, struct send_render *render);
+    size_t refused_bytes; /* The service refuses a body of this size or more. 0 if unknown. */
 };
+
+/* Teams limits a message to 28 KB. It may discard a larger one after responding with status 2xx. */
+#define SEND_TEAMS_REFUSED_BYTES (28 * 1024)
+
 enum send_outcome send_hook_step(struct send_attempt *attempt, const struct send_response *response,
                                  struct send_request *next, struct send_error *why,
                                  const struct send_hook *hook);

@@ -35,7 +35,7 @@ enum history_kind {
      * replica. text is HISTORY_EXPIRED_TEXT, describes missing data, or is empty. */
     HISTORY_RESOLVED,
     /* group is the group key, and receiver has the form "pager/webhook[0]". count, list and seconds
-     * are set. text is a template error, if any. */
+     * are set. text is empty or a warning, such as the error that led to a substitute. */
     HISTORY_SENT,
     /* Like HISTORY_SENT, with the error in text. seconds is 0 unless the request may have
      * arrived. */

@@ -193,6 +193,7 @@ void delivery_index_write_results(struct delivery_index *index,
 
 struct integration_status {
     const struct integration_attempt *attempt; /* The last one of any of its destinations. */
+    const struct integration_attempt *warned; /* The one with the latest warning, if any has one. */
     wall_ms at;
     size_t failing_groups;
 };
@@ -206,11 +207,18 @@ void delivery_index_write_integrations(struct delivery_index *index)
         const struct integration_attempt *attempt = &index->attempts.integrations[i];
         const wall_ms at = max_i64(attempt->last.sent_at, attempt->last.failed_at);
         status = map_get(&statuses, attempt->name);
-        if (status && status->at >= at)
-            continue;
-        status = ARENA_NEW(listing->arena, struct integration_status);
-        *status = (struct integration_status){ .attempt = attempt, .at = at };
-        map_put(&statuses, attempt->name, status);
+        if (!status) {
+            status = ARENA_NEW(listing->arena, struct integration_status);
+            *status =
+                (struct integration_status){ .attempt = attempt, .warned = attempt, .at = at };
+            map_put(&statuses, attempt->name, status);
+        }
+        if (at > status->at) {
+            status->attempt = attempt;
+            status->at = at;
+        }
+        if (attempt->warning_at > status->warned->warning_at)
+            status->warned = attempt;
     }
 
     const size_t groups_count = listing->view ? listing->view->groups_count : 0;
@@ -236,6 +244,10 @@ void delivery_index_write_integrations(struct delivery_index *index)
         jw_kv_bool(w, STR("ok"), !last->failed_at);
         if (last->failed_at)
             jw_kv(w, STR("error"), listing_shorten(listing, last->error));
+        if (status->warned->warning_at) {
+            jw_kv(w, STR("warning"), listing_shorten(listing, status->warned->warning));
+            api_write_time(w, STR("warningAt"), wire_time_from_ms(status->warned->warning_at));
+        }
         jw_kv_u64(w, STR("failingGroups"), status->failing_groups);
         jw_object_end(w);
     }

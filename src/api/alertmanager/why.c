@@ -664,9 +664,8 @@ static enum step_result describe_delivery(const struct subject *subject,
     return is_unknown || may_follow ? INFORMATIONAL : STOPS;
 }
 
-/* The event of a delivered notification has a text only if one of its templates failed to
- * render. */
-static void append_template_error(struct buf *text, const struct history_event *sent)
+/* The event of a delivered notification has a text only if there was a warning. */
+static void append_warning(struct buf *text, const struct history_event *sent)
 {
     if (sent->text.n)
         buf_printf(text, ", %.*s", STR_ARG(sent->text));
@@ -679,7 +678,7 @@ static enum step_result describe_resolution(const struct integration_state *inte
     const struct history_event *resolution = &integration->resolution;
     if (resolution->kind == HISTORY_SENT) {
         append_time(text, "the resolution was sent at ", resolution->at);
-        append_template_error(text, resolution);
+        append_warning(text, resolution);
         return resolution->text.n ? INFORMATIONAL : PASSES;
     }
     if (resolution->kind == HISTORY_FAILED) {
@@ -736,7 +735,7 @@ static void describe_result(const struct subject *subject,
         buf_printf(text, "(as the fallback for %.*s) ", STR_ARG(route->primary->receiver));
 
     describe_delivery(subject, integration, text);
-    append_template_error(text, &integration->notified);
+    append_warning(text, &integration->notified);
     if (reports_resolution(subject, integration)) {
         buf_c(text, "; ");
         describe_resolution(integration, text);
@@ -1005,7 +1004,7 @@ static void write_integration(const struct subject *subject,
         buf_c(text, "; last sent");
         listing_event_counts(text, &integration->notified);
         append_event(text, " at ", &integration->notified);
-        append_template_error(text, &integration->notified);
+        append_warning(text, &integration->notified);
     }
     write_step(out, "sent", result, text);
 

@@ -29,7 +29,8 @@ enum {
     REPLY_AUTHENTICATED = 235,
     REPLY_OK = 250,
     REPLY_CHALLENGE = 334,
-    REPLY_SEND_MESSAGE = 354
+    REPLY_SEND_MESSAGE = 354,
+    REPLY_TOO_LARGE = 552, /* After the message (RFC 1870, section 6.3). */
 };
 
 static const char *const mechanism_names[] = {
@@ -308,6 +309,7 @@ static void handle_reply(struct smtp_session *session, struct buf *out)
     } else if (state == SMTP_QUIT) {
         session->state = SMTP_DONE;
     } else {
+        session->result.is_too_large = state == SMTP_MESSAGE && session->code == REPLY_TOO_LARGE;
         fail_with_reply(session, out);
     }
 }

@@ -39,6 +39,7 @@ struct smtp_result {
     bool delivered;
     bool is_unanswered; /* The message was being sent, and no reply has followed. */
     bool retry;         /* Another attempt might succeed. */
+    bool is_too_large;  /* The server refused the size of the message. */
     struct err err;
 };
 

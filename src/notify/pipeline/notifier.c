@@ -433,6 +433,17 @@ static void observe_failure(const struct delivery *delivery, const struct notify
         observer->failed(observer->arg, &attempt);
 }
 
+static void observe_warning(const struct delivery *delivery, struct str warning)
+{
+    const struct notify_flush *flush = delivery->flush;
+    const struct notify_observer *observer = &flush->notifier->options.observer;
+    const struct nflog_receiver receiver = { flush->receiver->name,
+                                             str_c(delivery->integration->name),
+                                             delivery->integration->idx };
+    if (observer->warned && warning.n > 0)
+        observer->warned(observer->arg, flush->group_key, &receiver, warning);
+}
+
 /* Fails a delivery because its flush has timed out or was abandoned. */
 static void delivery_cancel(struct stage_call *call, struct delivery *delivery)
 {
@@ -1031,6 +1042,7 @@ void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wa
                       delivery->attempt.number > 1 ? NOTIFY_NOTICE_RECOVERED : NOTIFY_NOTICE_SENT,
                       delivery->flush, delivery, result->error);
         out->v[out->n - 1].notice.seconds = result->seconds;
+        observe_warning(delivery, result->error);
         if (notifier->options.events)
             record_notification_event(notifier, wall, delivery);
 

@@ -56,6 +56,7 @@ struct notify_receiver {
     size_t n;
     const struct delayed_receiver *fallback; /* NULL if there is none. */
     bool is_actionable;                      /* Its message_style is actionable. */
+    bool allows_substitute;                  /* Its substitute_message is not false. */
 };
 
 /* The receivers that the routes of one configuration use. They are immutable and reference counted,
@@ -181,7 +182,8 @@ struct notify_result {
     enum send_reason reason;   /* Category of a failure. */
     int64_t retry_after_ms;    /* See struct send_error. */
 
-    /* On failure, the error in Alertmanager's wording. On success, the template error, if any. */
+    /* On failure, the error in Alertmanager's wording. On success, it is empty or a warning that
+     * continues the word "sent", such as "as a substitute after the error: ...". */
     struct str error;
     const struct nflog_value *data; /* On success, receiver data for the log entry. */
     size_t data_count;
@@ -251,6 +253,10 @@ struct notify_observer {
     void (*sent)(void *arg, const struct nflog_entry *entry, size_t sent_count);
     void (*merged)(void *arg, struct str key); /* A peer's entry has entered the log. */
     void (*failed)(void *arg, const struct notify_failed_attempt *attempt);
+
+    /* An attempt has succeeded with a warning; see notify_result.error. */
+    void (*warned)(void *arg, struct str group_key, const struct nflog_receiver *receiver,
+                   struct str warning);
 
     /* This replica has begun or ceased to fail at an integration to which a peer can send. */
     void (*health_changed)(void *arg, struct str receiver, bool is_failing);

@@ -92,7 +92,9 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
                               struct send_request *next, struct send_error *why)
 {
     const struct discord_config *config = attempt->config;
-    const struct send_hook hook = { config->webhook_url, config->webhook_url_file, build_body };
+    const struct send_hook hook = { .url = config->webhook_url,
+                                    .url_file = config->webhook_url_file,
+                                    .build_body = build_body };
     return send_hook_step(attempt, res, next, why, &hook);
 }
 
@@ -120,6 +122,7 @@ const struct receiver_type discord_type = {
         RECEIVER_TYPE(struct discord_config, fields, .title = "discord_configs", .check = check),
     .name = "discord",
     .styled_fields = styled_fields,
+    .has_substitute = true,
     .finish = receiver_finish_http,
     .step = step,
 };

@@ -1,7 +1,7 @@
 /* Email integration: sends one message to all recipients.
  *
  * io/smtp_client/smtp_client.h delivers the message. This file sets up its job and renders the
- * message when the delivery starts. Nothing is sent if an address or header fails to render.
+ * message when the delivery starts. It is not sent if an address or header fails to render.
  *
  * Integrations have no random source, so the message ID and the MIME boundary are derived with
  * SHA-256 from the group, the integration and the time. */
@@ -212,14 +212,32 @@ static bool report_render_error(const struct send_render *render, struct err *er
     return render->failed;
 }
 
+/* Writes a header of a substitute. One that fails is omitted, or replaced by the addresses of the
+ * envelope if every message needs it. */
+static void write_substitute_header(struct send_render *render, const struct email_config *config,
+                                    struct str_pair header, struct buf *out)
+{
+    struct str value = str_eq(header.key, STR("Subject")) ? send_styled_title(render)
+                                                          : send_text(render, header.value);
+    if (value.n == 0 && str_eq(header.key, STR("From")))
+        value = send_required(render, config->from);
+    if (value.n == 0 && str_eq(header.key, STR("To")))
+        value = send_required(render, config->to);
+    if (value.n > 0)
+        email_write_header(out, header.key, value);
+}
+
 static void write_headers(struct send_render *render, const struct email_config *config,
                           struct buf *out)
 {
     for (size_t i = 0; i < config->headers.n; i++) {
         struct str name = config->headers.v[i].key;
-        email_write_header(out, name,
-                           send_field(render, config->headers.v[i].value,
-                                      "execute \"%.*s\" header template", STR_ARG(name)));
+        if (render->attempt->is_substitute)
+            write_substitute_header(render, config, config->headers.v[i], out);
+        else
+            email_write_header(out, name,
+                               send_field(render, config->headers.v[i].value,
+                                          "execute \"%.*s\" header template", STR_ARG(name)));
     }
 }
 
@@ -300,12 +318,13 @@ static size_t render_parts(struct send_attempt *attempt, const struct email_conf
     struct err *err = ARENA_NEW(attempt->arena, struct err);
     size_t count = 0;
 
+    const bool has_own_text = config->text.n > 0 && !attempt->is_substitute;
     const struct str text =
-        config->text.n > 0 ? send_main_text(render, MESSAGE_PLAIN, config->text) : STR_EMPTY;
+        has_own_text ? send_main_text(render, MESSAGE_PLAIN, config->text) : STR_EMPTY;
     const bool text_failed = report_render_error(render, err, "text template");
-    if (config->text.n > 0 && !text_failed)
+    if (has_own_text && !text_failed)
         parts[count++] = (struct email_part){ plain, text };
-    else if (config->text.n == 0 && send_styled_field(attempt, config->html))
+    else if (!has_own_text && send_styled_field(attempt, config->html))
         parts[count++] = (struct email_part){ plain, send_styled_text(render, MESSAGE_PLAIN,
                                                                       /*title=*/STR_EMPTY) };
 
@@ -355,7 +374,7 @@ static bool render_job(void *arg, struct smtp_job *job, struct err *err)
     struct email_addresses from, to;
     send_render_init(&render, attempt, /*alerts_max=*/0);
 
-    struct str text = send_text(&render, config->from);
+    struct str text = send_required(&render, config->from);
     if (report_render_error(&render, err, "'from' template"))
         return false;
     if (!email_parse_addresses(attempt->arena, text, &from, err))
@@ -363,7 +382,7 @@ static bool render_job(void *arg, struct smtp_job *job, struct err *err)
     if (from.n != 1)
         return err_set(err, ERR_INVALID, "must be exactly one 'from' address (got: %zu)", from.n);
 
-    text = send_text(&render, config->to);
+    text = send_required(&render, config->to);
     if (report_render_error(&render, err, "'to' template"))
         return false;
     if (!email_parse_addresses(attempt->arena, text, &to, err))
@@ -440,7 +459,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 static struct str styled_html(struct send_render *render)
 {
     (void)send_styled_message(render); /* Records that the attempt uses the style. */
-    return send_html(render, STR("{{ template \"__tocsin_actionable_email\" . }}"));
+    return send_required_html(render, STR("{{ template \"__tocsin_actionable_email\" . }}"));
 }
 
 static const struct styled_field styled_fields[] = {
@@ -453,6 +472,7 @@ const struct receiver_type email_type = {
     .bind = RECEIVER_TYPE(struct email_config, fields, .title = "email_configs", .check = check),
     .name = "email",
     .styled_fields = styled_fields,
+    .has_substitute = true,
     .finish = finish,
     .step = step,
     .use = fill_headers,

@@ -251,7 +251,9 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
                               struct send_request *next, struct send_error *why)
 {
     const struct mattermost_config *config = attempt->config;
-    const struct send_hook hook = { config->webhook_url, config->webhook_url_file, build_body };
+    const struct send_hook hook = { .url = config->webhook_url,
+                                    .url_file = config->webhook_url_file,
+                                    .build_body = build_body };
     enum send_outcome outcome = send_hook_step(attempt, res, next, why, &hook);
     if (outcome == SEND_REQUEST && next->url.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "webhook url missing");

@@ -58,7 +58,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
                               struct send_request *next, struct send_error *why)
 {
     const struct msteams_config *config = attempt->config;
-    const struct send_hook hook = { config->webhook_url, config->webhook_url_file, build_body };
+    const struct send_hook hook = { config->webhook_url, config->webhook_url_file, build_body,
+                                    SEND_TEAMS_REFUSED_BYTES };
     return send_hook_step(attempt, res, next, why, &hook);
 }
 
@@ -87,6 +88,7 @@ const struct receiver_type msteams_type = {
         RECEIVER_TYPE(struct msteams_config, fields, .title = "msteams_configs", .check = check),
     .name = "msteams",
     .styled_fields = styled_fields,
+    .has_substitute = true,
     .finish = receiver_finish_http,
     .step = step,
 };

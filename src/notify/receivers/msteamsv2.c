@@ -75,7 +75,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
                               struct send_request *next, struct send_error *why)
 {
     const struct msteamsv2_config *config = attempt->config;
-    const struct send_hook hook = { config->webhook_url, config->webhook_url_file, build_body };
+    const struct send_hook hook = { config->webhook_url, config->webhook_url_file, build_body,
+                                    SEND_TEAMS_REFUSED_BYTES };
     return send_hook_step(attempt, res, next, why, &hook);
 }
 
@@ -103,6 +104,7 @@ const struct receiver_type msteamsv2_type = {
                           .check = check),
     .name = "msteamsv2",
     .styled_fields = styled_fields,
+    .has_substitute = true,
     .finish = finish,
     .step = step,
 };

@@ -1,8 +1,10 @@
 /* Opsgenie integration: creates an alert and optionally updates its message and description, or
  * closes the alert. All requests, at most three, are built before the first is sent. They are sent
  * in order, and a failure ends the attempt. */
+#include "base/utf8.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
+#include "notify/substitute.h"
 #include "template/template.h"
 
 /* ---- Configuration ---- */
@@ -138,6 +140,14 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 #define MESSAGE_RUNES_MAX 130
 #define REQUESTS_MAX      3
 
+/* Further limits of the Alert API. Only a substitute applies them. */
+#define SOURCE_RUNES_MAX  100
+#define ENTITY_RUNES_MAX  512
+#define DETAILS_RUNES_MAX 8000 /* For all keys and values together. */
+#define ITEM_RUNES_MAX    50   /* For one tag or action. */
+#define TAGS_MAX          20
+#define ACTIONS_MAX       10
+
 struct request {
     struct str method, url, body;
 };
@@ -162,7 +172,7 @@ static void write_details(struct json_writer *w, const struct opsgenie_config *c
                           struct send_render *render)
 {
     struct labels common = render->data.common_labels;
-    size_t label = 0, detail = 0;
+    size_t label = 0, detail = 0, total_runes = 0;
 
     jw_key_object(w, STR("details"));
     while (label < common.n || detail < config->details.n) {
@@ -174,16 +184,24 @@ static void write_details(struct json_writer *w, const struct opsgenie_config *c
         else
             order = str_cmp(common.v[label].name, config->details.v[detail].key);
 
+        struct label pair;
         if (order < 0) {
-            jw_kv(w, common.v[label].name, common.v[label].value);
+            pair = common.v[label];
             label++;
         } else {
-            jw_kv(w, config->details.v[detail].key,
-                  send_text(render, config->details.v[detail].value));
+            pair.name = config->details.v[detail].key;
+            pair.value = send_text(render, config->details.v[detail].value);
             if (order == 0)
                 label++;
             detail++;
         }
+
+        const size_t runes = utf8_count(pair.name) + utf8_count(pair.value);
+        const bool is_usable = pair.value.n > 0 && total_runes + runes <= DETAILS_RUNES_MAX;
+        if (render->attempt->is_substitute && !is_usable)
+            continue;
+        jw_kv(w, pair.name, pair.value);
+        total_runes += runes;
     }
     jw_object_end(w);
 }
@@ -215,10 +233,10 @@ static void write_responders(struct json_writer *w, const struct opsgenie_config
     struct json_writer *items = send_json(render->attempt);
     for (size_t i = 0; i < config->responders_count; i++) {
         const struct opsgenie_responder *responder = &config->responders[i];
-        struct opsgenie_responder rendered = { send_text(render, responder->id),
-                                               send_text(render, responder->name),
-                                               send_text(render, responder->username),
-                                               send_text(render, responder->type) };
+        struct opsgenie_responder rendered = { send_required(render, responder->id),
+                                               send_required(render, responder->name),
+                                               send_required(render, responder->username),
+                                               send_required(render, responder->type) };
         if (rendered.id.n == 0 && rendered.name.n == 0 && rendered.username.n == 0)
             continue;
 
@@ -237,13 +255,28 @@ static void write_responders(struct json_writer *w, const struct opsgenie_config
 }
 
 static void write_comma_separated(struct json_writer *w, const char *key,
-                                  struct send_render *render, struct str text)
+                                  struct send_render *render, struct str text, size_t count_max)
 {
     struct json_writer *items = send_json(render->attempt);
     struct str rest = str_trim(send_text(render, text)), part;
-    while (next_part(&rest, &part))
+    size_t count = 0;
+    while (next_part(&rest, &part)) {
+        const bool fits = count < count_max && utf8_count(part) <= ITEM_RUNES_MAX;
+        if (render->attempt->is_substitute && !fits)
+            continue;
         jw_str(items, part);
+        count++;
+    }
     send_json_items(w, str_c(key), items);
+}
+
+/* An empty result selects the default priority of the service. */
+static struct str render_priority(struct send_render *render, const struct opsgenie_config *config)
+{
+    static const struct str levels[] = { STR_INIT("P1"), STR_INIT("P2"), STR_INIT("P3"),
+                                         STR_INIT("P4"), STR_INIT("P5") };
+    return send_level(render, config->priority, (struct str_list){ levels, ARRAY_LEN(levels) },
+                      /*fallback=*/STR_EMPTY);
 }
 
 static struct str create_body(struct send_attempt *attempt, const struct opsgenie_config *config,
@@ -255,13 +288,13 @@ static struct str create_body(struct send_attempt *attempt, const struct opsgeni
     jw_kv(w, STR("message"), message);
     send_json_optional(w, STR("description"), description);
     write_details(w, config, render);
-    jw_kv(w, STR("source"), send_text(render, config->source));
+    jw_kv(w, STR("source"), send_short_text(render, config->source, SOURCE_RUNES_MAX));
     write_responders(w, config, render);
-    write_comma_separated(w, "tags", render, config->tags);
+    write_comma_separated(w, "tags", render, config->tags, TAGS_MAX);
     send_json_optional(w, STR("note"), send_text(render, config->note));
-    send_json_optional(w, STR("priority"), send_text(render, config->priority));
-    send_json_optional(w, STR("entity"), send_text(render, config->entity));
-    write_comma_separated(w, "actions", render, config->actions);
+    send_json_optional(w, STR("priority"), render_priority(render, config));
+    send_json_optional(w, STR("entity"), send_short_text(render, config->entity, ENTITY_RUNES_MAX));
+    write_comma_separated(w, "actions", render, config->actions, ACTIONS_MAX);
     return send_object_end(attempt, w);
 }
 
@@ -308,7 +341,8 @@ static bool build_requests(struct send_attempt *attempt, const struct opsgenie_c
         }
     } else {
         add_request(state, "POST", alert_url(attempt, config, alias, "close"),
-                    body_with_member(attempt, "source", send_text(&render, config->source)));
+                    body_with_member(attempt, "source",
+                                     send_short_text(&render, config->source, SOURCE_RUNES_MAX)));
     }
 
     /* The key is a template. One that comes from a file is trimmed after it has been rendered. */
@@ -316,7 +350,7 @@ static bool build_requests(struct send_attempt *attempt, const struct opsgenie_c
     if (!send_secret(attempt, &key, config->api_key_file, /*trim=*/false, "read key_file error",
                      why))
         return false;
-    state->api_key = send_text(&render, key);
+    state->api_key = send_required(&render, key);
     if (config->api_key.n == 0)
         state->api_key = str_trim(state->api_key);
 
@@ -373,6 +407,7 @@ const struct receiver_type opsgenie_type = {
         RECEIVER_TYPE(struct opsgenie_config, fields, .title = "opsgenie_configs", .check = check),
     .name = "opsgenie",
     .styled_fields = styled_fields,
+    .has_substitute = true,
     .finish = finish,
     .step = step,
 };

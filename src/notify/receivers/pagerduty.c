@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
+#include "notify/substitute.h"
 
 #include <stdlib.h>
 
@@ -175,6 +176,19 @@ struct event {
     size_t details_at;  /* Offset of the details in the body. */
 };
 
+/* Writes a detail of a substitute, unless it is empty or JSON cannot represent it. */
+static void write_optional_detail(struct json_writer *w, struct send_render *render,
+                                  const struct yaml_pair *detail)
+{
+    struct json_writer *value = send_json(render->attempt);
+    const bool ok = send_tree_json(render, detail->value, value, &(struct err){ 0 });
+    const struct str json = send_json_take(render->attempt, value);
+    if (ok && !str_eq(json, STR("null"))) {
+        jw_key(w, detail->key->text);
+        jw_raw(w, json);
+    }
+}
+
 static bool render_details(struct send_attempt *attempt, const struct pagerduty_config *config,
                            struct event *event, struct err *err)
 {
@@ -182,10 +196,20 @@ static bool render_details(struct send_attempt *attempt, const struct pagerduty_
     bool ok = true;
     jw_object(w);
     for (size_t i = 0; ok && i < config->details->n; i++) {
-        jw_key(w, config->details->pairs[i].key->text);
-        ok = send_tree_json(&event->render, config->details->pairs[i].value, w, err);
+        const struct yaml_pair *detail = &config->details->pairs[i];
+        if (!attempt->is_substitute) {
+            jw_key(w, detail->key->text);
+            ok = send_tree_json(&event->render, detail->value, w, err);
+        } else if (!str_eq(detail->key->text, STR("message"))) {
+            write_optional_detail(w, &event->render, detail);
+        }
     }
-    if (ok && attempt->is_actionable && !yaml_get(config->details, STR("message")))
+
+    const bool has_own_message =
+        !attempt->is_substitute && yaml_get(config->details, STR("message"));
+    if (!ok)
+        send_record_fault(attempt, CONTENT_TEMPLATE_ERROR, "details: %s", err->text);
+    else if (attempt->is_actionable && !has_own_message)
         jw_kv(w, STR("message"),
               send_styled_text(&event->render, MESSAGE_BRIEF, config->description));
     jw_object_end(w);
@@ -220,7 +244,7 @@ static void write_v1(struct send_attempt *attempt, const struct pagerduty_config
     struct json_writer *w = event->writer;
     struct str description = send_cut_runes(attempt, send_text(render, config->description),
                                             SUMMARY_RUNES_MAX, "description");
-    event->key = send_text(render, event->key);
+    event->key = send_required(render, event->key);
 
     jw_kv(w, STR("service_key"), event->key);
     jw_kv(w, STR("incident_key"), send_group_id(attempt));
@@ -251,10 +275,12 @@ static void write_images_and_links(struct json_writer *w, const struct pagerduty
 {
     struct json_writer *images = send_json(render->attempt), *links = send_json(render->attempt);
     for (size_t i = 0; i < config->images_count; i++) {
-        struct str src = send_text(render, config->images[i].src),
+        struct str src = send_link(render, config->images[i].src),
                    alt = send_text(render, config->images[i].alt);
-        struct str href = send_text(render, config->images[i].href);
-        if (src.n == 0)
+        struct str href = send_link(render, config->images[i].href);
+
+        /* The Events API requires HTTPS for images. */
+        if (src.n == 0 || (render->attempt->is_substitute && !str_starts(src, STR("https:"))))
             continue;
         jw_object(images);
         jw_kv(images, STR("src"), src);
@@ -264,7 +290,7 @@ static void write_images_and_links(struct json_writer *w, const struct pagerduty
     }
 
     for (size_t i = 0; i < config->links_count; i++) {
-        struct str href = send_text(render, config->links[i].href),
+        struct str href = send_link(render, config->links[i].href),
                    text = send_text(render, config->links[i].text);
         if (href.n > 0)
             write_link(links, href, text);
@@ -280,12 +306,27 @@ static void write_images_and_links(struct json_writer *w, const struct pagerduty
     send_json_items(w, STR("links"), links);
 }
 
+/* The Events API rejects a blank source, so a substitute then has the default one. */
+static struct str render_source(struct send_render *render, const struct pagerduty_config *config)
+{
+    const struct str source = send_text(render, config->source);
+    return render->attempt->is_substitute && str_trim(source).n == 0 ? STR("Alertmanager") : source;
+}
+
+static struct str render_severity(struct send_render *render, const struct pagerduty_config *config)
+{
+    static const struct str levels[] = { STR_INIT("critical"), STR_INIT("error"),
+                                         STR_INIT("warning"), STR_INIT("info") };
+    return send_level(render, config->severity, (struct str_list){ levels, ARRAY_LEN(levels) },
+                      STR("error"));
+}
+
 static void write_v2(struct send_attempt *attempt, const struct pagerduty_config *config,
                      struct event *event)
 {
     struct send_render *render = &event->render;
     struct json_writer *w = event->writer;
-    event->key = send_text(render, event->key);
+    event->key = send_required(render, event->key);
     jw_kv(w, STR("routing_key"), event->key);
     jw_kv(w, STR("dedup_key"), send_group_id(attempt));
     jw_kv(w, STR("event_action"), send_is_firing(attempt) ? STR("trigger") : STR("resolve"));
@@ -294,9 +335,8 @@ static void write_v2(struct send_attempt *attempt, const struct pagerduty_config
     jw_kv(w, STR("summary"),
           send_cut_runes(attempt, send_text(render, config->description), SUMMARY_RUNES_MAX,
                          "summary"));
-    jw_kv(w, STR("source"), send_text(render, config->source));
-    jw_kv(w, STR("severity"),
-          send_text(render, config->severity.n > 0 ? config->severity : STR("error")));
+    jw_kv(w, STR("source"), render_source(render, config));
+    jw_kv(w, STR("severity"), render_severity(render, config));
     send_json_optional(w, STR("class"), send_text(render, config->class_));
     send_json_optional(w, STR("component"), send_text(render, config->component));
     send_json_optional(w, STR("group"), send_text(render, config->group));
@@ -406,6 +446,7 @@ const struct receiver_type pagerduty_type = {
                           .check = check),
     .name = "pagerduty",
     .styled_fields = styled_fields,
+    .has_substitute = true,
     .finish = finish,
     .step = step,
 };

@@ -3,11 +3,13 @@
  * The notification log carries the identity of that message, so that any replica can continue.
  *
  * As in Alertmanager, a template error does not fail the attempt. The failing field keeps its
- * partial output, later fields are empty, and the message is sent. render_all() therefore renders
- * the fields in Alertmanager's order, which differs from their order in the JSON. */
+ * partial output, later fields are empty, and that message is sent unless a substitute replaces it.
+ * render_all() therefore renders the fields in Alertmanager's order, which differs from their order
+ * in the JSON. */
 #include "base/json/pick.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
+#include "notify/substitute.h"
 
 /* ---- Configuration ---- */
 
@@ -264,9 +266,14 @@ static struct json_writer *render_fields(struct send_render *render,
     struct json_writer *w = send_json(render->attempt);
     for (size_t i = 0; i < config->fields_count; i++) {
         const struct slack_field *field = &config->fields[i];
+        const struct str title = send_text(render, field->title);
+        const struct str value = send_text(render, field->value);
+        if (render->attempt->is_substitute && value.n == 0)
+            continue;
+
         jw_object(w);
-        send_json_optional(w, STR("title"), send_text(render, field->title));
-        send_json_optional(w, STR("value"), send_text(render, field->value));
+        send_json_optional(w, STR("title"), title);
+        send_json_optional(w, STR("value"), value);
         jw_kv_bool(w, STR("short"),
                    field->is_short == TRISTATE_ABSENT ? config->short_fields
                                                       : field->is_short == TRISTATE_TRUE);
@@ -281,12 +288,21 @@ static struct json_writer *render_actions(struct send_render *render,
     struct json_writer *w = send_json(render->attempt);
     for (size_t i = 0; i < config->actions_count; i++) {
         const struct slack_action *action = &config->actions[i];
+        const struct str type = send_text(render, action->type);
+        const struct str text = send_text(render, action->text);
+        const struct str url = send_link(render, action->url);
+        const struct str style = send_text(render, action->style);
+        const struct str name = send_text(render, action->name);
+        const bool is_complete = type.n > 0 && text.n > 0 && (url.n > 0 || name.n > 0);
+        if (render->attempt->is_substitute && !is_complete)
+            continue;
+
         jw_object(w);
-        send_json_optional(w, STR("type"), send_text(render, action->type));
-        send_json_optional(w, STR("text"), send_text(render, action->text));
-        send_json_optional(w, STR("url"), send_text(render, action->url));
-        send_json_optional(w, STR("style"), send_text(render, action->style));
-        send_json_optional(w, STR("name"), send_text(render, action->name));
+        send_json_optional(w, STR("type"), type);
+        send_json_optional(w, STR("text"), text);
+        send_json_optional(w, STR("url"), url);
+        send_json_optional(w, STR("style"), style);
+        send_json_optional(w, STR("name"), name);
         send_json_optional(w, STR("value"), send_text(render, action->value));
         if (action->confirm) {
             struct str title = send_text(render, action->confirm->title);
@@ -313,16 +329,16 @@ static void render_all(struct send_render *render, const struct slack_config *co
     message->text = send_main_text(render, MESSAGE_SLACK, config->text);
     message->fallback = send_text(render, config->fallback);
     message->callback_id = send_text(render, config->callback_id);
-    message->image_url = send_text(render, config->image_url);
-    message->thumb_url = send_text(render, config->thumb_url);
+    message->image_url = send_link(render, config->image_url);
+    message->thumb_url = send_link(render, config->thumb_url);
     message->footer = send_text(render, config->footer);
     message->color = send_text(render, config->color);
     message->fields = render_fields(render, config);
     message->actions = render_actions(render, config);
-    message->channel = send_text(render, config->channel);
+    message->channel = send_required(render, config->channel);
     message->username = send_text(render, config->username);
     message->icon_emoji = send_text(render, config->icon_emoji);
-    message->icon_url = send_text(render, config->icon_url);
+    message->icon_url = send_link(render, config->icon_url);
     message->message_text = send_text(render, config->message_text);
 }
 
@@ -448,6 +464,8 @@ static enum send_outcome start_request(struct send_attempt *attempt, enum reques
     send_post_json(attempt, next, url, build_body(attempt, config, &message));
     next->timeout_ms = config->timeout_ns / 1000000;
     next->secret_url = true;
+    if (attempt->is_substitute && render.failed)
+        return send_template_failed(why, &render, /*prefix=*/"");
     return SEND_REQUEST;
 }
 
@@ -506,6 +524,7 @@ const struct receiver_type slack_type = {
     .bind = RECEIVER_TYPE(struct slack_config, fields, .title = "slack_configs", .check = check),
     .name = "slack",
     .styled_fields = styled_fields,
+    .has_substitute = true,
     .reads_success = true,
     .finish = finish,
     .step = step,

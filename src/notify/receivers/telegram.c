@@ -208,6 +208,10 @@ static struct str render_message(struct send_attempt *attempt, const struct tele
         return send_cut_runes(attempt, text, MESSAGE_RUNES_MAX, "message");
     if (text.n <= HTML_BYTES_MAX && visible_length(text) <= MESSAGE_RUNES_MAX)
         return text;
+    send_record_fault(attempt, CONTENT_TOO_LARGE,
+                      "the message is too long: it has %zu characters in %zu bytes, and the limits "
+                      "are %d and %d",
+                      visible_length(text), text.n, MESSAGE_RUNES_MAX, HTML_BYTES_MAX);
     send_data_set(attempt, STR(SEND_DEFECT_KEY), STR(SEND_DEFECT_TOO_LONG));
     return STR(TOO_LONG);
 }
@@ -284,6 +288,7 @@ const struct receiver_type telegram_type = {
         RECEIVER_TYPE(struct telegram_config, fields, .title = "telegram_configs", .check = check),
     .name = "telegram",
     .styled_fields = styled_fields,
+    .has_substitute = true,
     .reads_success = true,
     .finish = finish,
     .step = step,

@@ -441,6 +441,10 @@ const struct message *message_build(struct arena *arena, const struct render_dat
     message->description = description_text(arena, &survey, message->title);
     if (message->is_firing)
         message->reason = reason_text(arena, &data->origin);
+    if (data->substitute_reason.n > 0) {
+        const struct str parts[] = { message->reason, STR(" "), data->substitute_reason };
+        message->reason = str_trim(arena_concat(arena, parts, ARRAY_LEN(parts)));
+    }
 
     add_links(arena, message, data, &survey);
     if (data->alerts_count > 1)

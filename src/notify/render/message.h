@@ -35,7 +35,7 @@ struct message {
     struct str change;  /* Such as "New: Down on db3 and 2 more", or empty if no alert is marked. */
     struct str subject; /* The kind of change, the name and the summary. */
     struct str title;   /* "[status] subject", within MESSAGE_TITLE_MAX. */
-    struct str reason; /* Explains an escalation or a fallback while an alert fires, or is empty. */
+    struct str reason;  /* Explains an escalation, a fallback or a substitute. It may be empty. */
     struct str description, labels; /* What all alerts have in common. */
     struct str annotations;         /* The common ones that no other part shows, one per line. */
     struct str period;              /* When the alerts started or ended. */

@@ -36,7 +36,8 @@ struct render_data {
     struct labels group_labels, common_labels, common_annotations, route_labels;
     struct str external_url;
     struct notification_origin origin;
-    uint64_t group_id; /* See notification_group_id(). It is 0 for data from JSON. */
+    struct str substitute_reason; /* A sentence for the readers of a substitute, or empty. */
+    uint64_t group_id;            /* See notification_group_id(). It is 0 for data from JSON. */
 };
 
 /* The values of .GroupURL, .AckURL and .SilenceURL. */

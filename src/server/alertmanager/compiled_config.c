@@ -90,6 +90,7 @@ static void build_receiver(struct compiled_config *compiled, const struct config
         .n = n,
         .fallback = from->fallback,
         .is_actionable = is_actionable,
+        .allows_substitute = config_receiver_allows_substitute(compiled->config, from),
     };
 }
 

@@ -132,9 +132,12 @@ interface Integration {
   at: string;
   ok: boolean;
   error?: string;
+  warning?: string;
+  warningAt?: string;
   failingGroups: number;
 }
-const isHealthy = (integration: Integration) => integration.ok && !integration.failingGroups;
+const isHealthy = (integration: Integration) =>
+  integration.ok && !integration.failingGroups && !integration.warning;
 
 /* Shows the result of each integration's last notification attempt on any replica. */
 function Receivers() {
@@ -155,7 +158,7 @@ function Receivers() {
                   (a, b) =>
                     Number(isHealthy(a)) - Number(isHealthy(b)) || a.name.localeCompare(b.name),
                 )
-                .map(({ name, at, ok, error, failingGroups }) => (
+                .map(({ name, at, ok, error, warning, warningAt, failingGroups }) => (
                   <li class={ok ? "" : "trouble"}>
                     <span aria-hidden="true">{ok ? "✓" : "✖"}</span> <b>{destinationName(name)}</b>,{" "}
                     <Time at={at} /> {error}{" "}
@@ -163,6 +166,11 @@ function Receivers() {
                       <a class="trouble" href={"#/alerts?undelivered=true" + ALL_STATES}>
                         {groupsCount(failingGroups)} not delivered
                       </a>
+                    )}
+                    {warningAt && (
+                      <div class="trouble">
+                        Sent <Time at={warningAt} /> {warning}
+                      </div>
                     )}
                   </li>
                 ))}

@@ -55,8 +55,10 @@ static bool is_extensions(const struct yaml_node *root)
     static const char *const sections[] = { "global", "receivers", "heartbeats", "scrape_configs",
                                             NULL };
     static const char *const definitions[] = { "_configs", NULL };
-    static const char *const settings[] = { "fallback",      "escalation",   "mute_action",
-                                            "message_style", "series_limit", NULL };
+    static const char *const settings[] = {
+        "fallback",           "escalation",   "mute_action", "message_style",
+        "substitute_message", "series_limit", NULL
+    };
     if (count_keys(root, sections) != root->n || has_item_key(root, "receivers", definitions) ||
         has_item_key(root, "scrape_configs", definitions))
         return false;
