@@ -61,6 +61,9 @@ static const struct definition {
                                       "Missed samples cannot be copied from a peer",
                                       "tocsin_sample_copy_remaining_seconds",
                                       .resolves_at_once = true },
+    [BUILTIN_RECIPIENT_REJECTED] = { BUILTIN_RECIPIENT_REJECTED_NAME, "critical",
+                                     "An email did not reach all of its recipients",
+                                     "alertmanager_notifications_failed_total" },
 };
 
 /* The severity and the summary of this alert depend on its state. */
@@ -185,6 +188,26 @@ static struct str describe_metrics_process(const struct builtin_alerts *alerts,
     return STR_EMPTY;
 }
 
+void builtin_add_lines(struct buf *description, struct str lines)
+{
+    for (struct str line; str_split(&lines, '\n', &line);) {
+        const bool fits = description->n + line.n < EXEMPT_TEXT_BYTES_MAX / 2;
+        if (line.n > 0 && fits && !str_contains(buf_view(description), line))
+            buf_printf(description, "%s%.*s", description->n ? "\n" : "", STR_ARG(line));
+    }
+}
+
+/* Keeps the earlier addresses while the alert fires, because they may not have been notified. */
+static struct str describe_rejections(const struct state *state, struct str lines,
+                                      struct arena *arena)
+{
+    struct buf text = { 0 };
+    if (state->phase == FIRING)
+        buf_str(&text, buf_view(&state->description));
+    builtin_add_lines(&text, lines);
+    return arena_str_take(arena, &text);
+}
+
 /* Returns the conditions that the main process observes itself. */
 static struct builtin_conditions main_process_conditions(const struct builtin_alerts *alerts,
                                                          mono_ms now,
@@ -196,6 +219,9 @@ static struct builtin_conditions main_process_conditions(const struct builtin_al
     conditions.text[BUILTIN_SENDER_FAILED] =
         utf8_prefix(inputs->sender_failure, BUILTIN_TEXT_RUNES_MAX);
     conditions.text[BUILTIN_CONFIG_INVALID] = inputs->config_error;
+    if (inputs->rejected_recipients.n > 0)
+        conditions.text[BUILTIN_RECIPIENT_REJECTED] = describe_rejections(
+            &alerts->states[BUILTIN_RECIPIENT_REJECTED], inputs->rejected_recipients, arena);
     if (inputs->alerts_rejected > alerts->alerts_rejected)
         conditions.text[BUILTIN_ALERTS_REJECTED] =
             arena_printf(arena,

@@ -32,8 +32,11 @@ enum builtin_kind {
     BUILTIN_CONFIG_INVALID,
     BUILTIN_DELIVERY_DIFFERS,
     BUILTIN_SAMPLE_COPY_FAILING,
+    BUILTIN_RECIPIENT_REJECTED,
     BUILTIN_KINDS
 };
+
+#define BUILTIN_RECIPIENT_REJECTED_NAME "TocsinRecipientRejected"
 
 /* The faults that a component currently has. Each entry describes one in complete sentences of
  * valid UTF-8, or is empty. Text beyond BUILTIN_TEXT_RUNES_MAX characters is ignored. */
@@ -41,6 +44,9 @@ enum builtin_kind {
 struct builtin_conditions {
     struct str text[BUILTIN_KINDS];
 };
+
+/* Appends each of the lines that a description lacks, while that stays within 4 KiB. */
+void builtin_add_lines(struct buf *description, struct str lines);
 
 /* A NUL-terminated text such as "slack[0]: status code 401". It may be empty. */
 struct builtin_delivery_error {
@@ -87,9 +93,10 @@ struct builtin_inputs {
     struct str last_failure; /* For example "killed by SIGSEGV". */
 
     /* The Alertmanager component. */
-    struct str sender_failure; /* Describes one since the last evaluation, or is empty. */
-    uint64_t alerts_rejected;  /* The number since the server started. */
-    bool delivery_differs;     /* A peer shares alerts, but delivers them differently. */
+    struct str sender_failure;      /* Describes one since the last evaluation, or is empty. */
+    struct str rejected_recipients; /* Likewise, with a line for each rejection. */
+    uint64_t alerts_rejected;       /* The number since the server started. */
+    bool delivery_differs;          /* A peer shares alerts, but delivers them differently. */
     bool safe_mode;
     bool storage_nearly_full, storage_not_writable, alerts_exceed_volume;
     struct builtin_failing_receivers failing;

@@ -84,6 +84,7 @@ struct attempt_state {
     struct str style_error; /* Why the actionable message failed, if the default one replaced it. */
     bool may_substitute;    /* A substitute is allowed, and none has been rendered. */
     bool skipped_request;   /* The substitute took the place of a request that was ready. */
+    struct str rejected_recipients, rejection; /* See struct smtp_result. */
 };
 
 /* An attempt, until its result is reported. */
@@ -254,6 +255,22 @@ static struct str report_substitute(struct active_attempt *attempt, struct str e
     return arena_printf(&attempt->arena, "as a substitute after the error: %.*s", STR_ARG(cause));
 }
 
+/* Logs the recipients that did not get a delivered email, and returns `error` with them added. */
+static struct str report_rejected_recipients(struct active_attempt *attempt, struct str error)
+{
+    const struct attempt_state *state = attempt->state;
+    if (state->rejected_recipients.n == 0)
+        return error;
+
+    log_error("The mail server rejected some recipients of a notification",
+              LOG_STR("receiver", attempt->spec.notification->receiver),
+              LOG_STR("integration", integration_name(attempt)),
+              LOG_STR("recipients", state->rejected_recipients), LOG_STR("err", state->rejection));
+    return arena_printf(&attempt->arena, "%.*s%swithout the rejected recipients %.*s (%.*s)",
+                        STR_ARG(error), error.n ? "; " : "", STR_ARG(state->rejected_recipients),
+                        STR_ARG(state->rejection));
+}
+
 static void report_result(struct active_attempt *attempt, enum send_outcome outcome,
                           const struct send_error *why, double seconds)
 {
@@ -273,7 +290,8 @@ static void report_result(struct active_attempt *attempt, enum send_outcome outc
         .outcome = outcome,
         .reason = why->reason,
         .retry_after_ms = why->retry_after_ms,
-        .error = report_template_error(attempt, error),
+        .error = report_rejected_recipients(attempt, report_template_error(attempt, error)),
+        .rejected_recipients = attempt->state->rejected_recipients,
         .data = attempt->state->send.data,
         .data_count = attempt->state->send.data_count,
         .seconds = seconds,
@@ -295,6 +313,9 @@ static void hide_variables(struct active_attempt *attempt, struct err *err)
         env->hide(env->hide_arg, &attempt->arena, state->send.template_error);
     state->send.fault_error = env->hide(env->hide_arg, &attempt->arena, state->send.fault_error);
     state->style_error = env->hide(env->hide_arg, &attempt->arena, state->style_error);
+    state->rejected_recipients =
+        env->hide(env->hide_arg, &attempt->arena, state->rejected_recipients);
+    state->rejection = env->hide(env->hide_arg, &attempt->arena, state->rejection);
     const struct str text = env->hide(env->hide_arg, &attempt->arena, err_text(err));
     if (!str_eq(text, err_text(err)))
         err_set(err, err->code, "%.*s", STR_ARG(text));
@@ -308,6 +329,10 @@ static void finish_attempt(struct active_attempt *attempt, enum send_outcome out
     const double seconds = stopwatch_seconds(attempt->watch);
     (void)map64_remove(&io->running, attempt->spec.id);
     struct send_error shown = *why;
+    if (attempt->report && attempt->state->rejected_recipients.n > 0)
+        outcome = send_fail(
+            &shown, SEND_REASON_OTHER, "sent without the rejected recipients %.*s (%.*s)",
+            STR_ARG(attempt->state->rejected_recipients), STR_ARG(attempt->state->rejection));
     hide_variables(attempt, &shown.err);
     if (attempt->report)
         test_report_end(attempt->report, &attempt->state->send, outcome, &shown.err);
@@ -434,6 +459,10 @@ static void smtp_done(void *arg, const struct smtp_result *result)
     struct send_response *response = ARENA_NEW(&attempt->arena, struct send_response);
     attempt->state->in_call = false;
     attempt->state->may_have_arrived |= result->is_unanswered;
+    if (result->delivered) {
+        attempt->state->rejected_recipients = arena_str(&attempt->arena, str_c(result->rejected));
+        attempt->state->rejection = arena_str(&attempt->arena, str_c(result->rejection));
+    }
     *response = (struct send_response){ .arrived = result->delivered,
                                         .smtp_retry = result->retry,
                                         .smtp_too_large = result->is_too_large,

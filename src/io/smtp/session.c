@@ -14,6 +14,7 @@
 #include "base/crypto/hash.h"
 #include "io/http/secret_fragments.h"
 
+#include <stdio.h>
 #include <string.h>
 
 enum {
@@ -264,6 +265,27 @@ static void fail_with_reply(struct smtp_session *session, struct buf *out)
     send_quit(session, out);
 }
 
+/* Continues without a recipient that was rejected permanently, unless none remains. */
+static void skip_recipient(struct smtp_session *session, struct buf *out)
+{
+    session->rejected_recipients++;
+    if (session->rejected_recipients == session->job->to_count) {
+        fail_with_reply(session, out);
+        return;
+    }
+
+    struct smtp_result *result = &session->result;
+    const size_t used = strlen(result->rejected);
+    snprintf(result->rejected + used, sizeof result->rejected - used, "%s%.*s", used ? ", " : "",
+             STR_ARG(session->job->to[session->recipients - 1]));
+    if (used == 0) {
+        mask_credentials(session);
+        snprintf(result->rejection, sizeof result->rejection, "%d %.*s", session->code,
+                 STR_ARG(buf_view(&session->reply)));
+    }
+    send_recipient_or_data(session, out);
+}
+
 /* Sends whole lines of the message, so that a long one is never copied at once. */
 static void send_message_part(struct smtp_session *session, struct buf *out)
 {
@@ -298,6 +320,8 @@ static void handle_reply(struct smtp_session *session, struct buf *out)
         send_mail(session, out);
     } else if ((state == SMTP_MAIL || state == SMTP_RCPT) && is_accepted) {
         send_recipient_or_data(session, out);
+    } else if (state == SMTP_RCPT && session->code / 100 == 5) {
+        skip_recipient(session, out);
     } else if (state == SMTP_DATA && session->code == REPLY_SEND_MESSAGE) {
         session->state = SMTP_MESSAGE;
         session->result.is_unanswered = true;

@@ -42,6 +42,7 @@ struct smtp_session {
     enum smtp_auth auth;
     unsigned challenges; /* The number of authentication challenges so far. */
     size_t recipients;   /* The number of RCPT commands so far. */
+    size_t rejected_recipients;
 };
 
 /* Processes bytes from the server, and appends the bytes to send to out. They may contain

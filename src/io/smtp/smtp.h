@@ -41,6 +41,10 @@ struct smtp_result {
     bool retry;         /* Another attempt might succeed. */
     bool is_too_large;  /* The server refused the size of the message. */
     struct err err;
+
+    /* The recipients that the server rejected permanently, separated by commas, and its reply to
+     * the first. Both are NUL-terminated and may be truncated. `delivered` refers to the others. */
+    char rejected[512], rejection[128];
 };
 
 enum smtp_auth { SMTP_AUTH_NONE, SMTP_AUTH_CRAM_MD5, SMTP_AUTH_PLAIN, SMTP_AUTH_LOGIN };

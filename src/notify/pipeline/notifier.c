@@ -1043,6 +1043,10 @@ void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wa
                       delivery->flush, delivery, result->error);
         out->v[out->n - 1].notice.seconds = result->seconds;
         observe_warning(delivery, result->error);
+
+        /* Alertmanager fails such an email, and existing alerting rules rely on that count. */
+        if (result->rejected_recipients.n > 0)
+            notify_count_failed(notifier, delivery, SEND_REASON_OTHER);
         if (notifier->options.events)
             record_notification_event(notifier, wall, delivery);
 

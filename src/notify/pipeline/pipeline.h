@@ -185,6 +185,7 @@ struct notify_result {
     /* On failure, the error in Alertmanager's wording. On success, it is empty or a warning that
      * continues the word "sent", such as "as a substitute after the error: ...". */
     struct str error;
+    struct str rejected_recipients; /* The addresses that did not get an email that others got. */
     const struct nflog_value *data; /* On success, receiver data for the log entry. */
     size_t data_count;
     double seconds;     /* Duration of the attempt. */

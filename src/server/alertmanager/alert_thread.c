@@ -437,6 +437,9 @@ void alert_thread_result(struct alert_thread *thread, struct notify_result *resu
 
     /* Thousands of results may be queued, so avoid allocating for those without an error. */
     message->result.error = result->error.n ? arena_str(&message->arena, result->error) : STR_EMPTY;
+    if (result->rejected_recipients.n)
+        message->result.rejected_recipients =
+            arena_str(&message->arena, result->rejected_recipients);
 
     if (result->data_count) {
         struct nflog_value *data =

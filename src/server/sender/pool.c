@@ -5,6 +5,7 @@
  * timers run only while there is work or an additional process. */
 #include "server/sender/pool.h"
 
+#include "alert/builtin.h"
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -108,7 +109,7 @@ struct sender_pool {
     struct http_client_stats client_stats; /* The senders' values are added to these. */
 
     struct mutex lock; /* Protects the remaining fields. Rank: leaf. */
-    struct buf metrics[LANES], retired_metrics, last_failure;
+    struct buf metrics[LANES], retired_metrics, last_failure, rejections;
 };
 
 static const struct metric_desc metrics[] = {
@@ -320,6 +321,25 @@ static void send_job(struct sender_pool *pool, struct job *job)
     buf_deinit(&message);
 }
 
+/* Keeps the rejected recipients of an email for the built-in alert. An email about that alert is
+ * disregarded, or the alert would keep itself firing. Built-in alerts are grouped by name. */
+static void record_rejection(struct sender_pool *pool, const struct notification *notification,
+                             struct str recipients)
+{
+    if (str_eq(labels_get(notification->group_labels, STR("alertname")),
+               STR(BUILTIN_RECIPIENT_REJECTED_NAME)))
+        return;
+
+    struct buf line = { 0 };
+    buf_c(&line, "The mail server rejected ");
+    utf8_append_valid(&line, recipients);
+    buf_printf(&line, " for the receiver %.*s.", STR_ARG(notification->receiver));
+    mutex_lock(&pool->lock);
+    builtin_add_lines(&pool->rejections, buf_view(&line));
+    mutex_unlock(&pool->lock);
+    buf_deinit(&line);
+}
+
 /* Handles a message about an attempt. Returns false if it is invalid. */
 static bool receive_progress(struct slot *slot, uint8_t type, struct str payload)
 {
@@ -342,6 +362,8 @@ static bool receive_progress(struct slot *slot, uint8_t type, struct str payload
                                       : sender_result_read(&arena, payload, &result);
     if (is_valid && !job->report && result.outcome == SEND_DONE)
         scheduler_record_success(&slot->pool->scheduler, &job->task);
+    if (is_valid && result.rejected_recipients.n > 0)
+        record_rejection(slot->pool, job->attempt.notification, result.rejected_recipients);
     if (is_valid && job->wait.is_ending && result.reason == SEND_REASON_CANCELED)
         repeat_job(slot->pool, job);
     else if (is_valid)
@@ -735,6 +757,7 @@ void sender_pool_free(struct sender_pool *pool)
         buf_deinit(&pool->metrics[i]);
     buf_deinit(&pool->retired_metrics);
     buf_deinit(&pool->last_failure);
+    buf_deinit(&pool->rejections);
     buf_deinit(&pool->message);
     arena_deinit(&pool->scratch);
     mutex_deinit(&pool->lock);
@@ -757,11 +780,22 @@ void sender_pool_add_metrics(struct sender_pool *pool, struct buf *exposition)
     buf_deinit(&sum);
 }
 
-struct str sender_pool_take_failure(struct sender_pool *pool, struct arena *arena)
+/* Empties one of the buffers that the lock protects, and returns its text in the arena. */
+static struct str take_text(struct sender_pool *pool, struct buf *buffer, struct arena *arena)
 {
     mutex_lock(&pool->lock);
-    const struct str text = arena_str(arena, buf_view(&pool->last_failure));
-    buf_reset(&pool->last_failure);
+    const struct str text = arena_str(arena, buf_view(buffer));
+    buf_reset(buffer);
     mutex_unlock(&pool->lock);
     return text;
+}
+
+struct str sender_pool_take_failure(struct sender_pool *pool, struct arena *arena)
+{
+    return take_text(pool, &pool->last_failure, arena);
+}
+
+struct str sender_pool_take_rejections(struct sender_pool *pool, struct arena *arena)
+{
+    return take_text(pool, &pool->rejections, arena);
 }

@@ -58,4 +58,7 @@ void sender_pool_add_metrics(struct sender_pool *pool, struct buf *exposition);
  * result is empty if there was none. Tests do not count. May be called on any thread. */
 struct str sender_pool_take_failure(struct sender_pool *pool, struct arena *arena);
 
+/* Likewise describes the recipients that mail servers have rejected, in one line for each email. */
+struct str sender_pool_take_rejections(struct sender_pool *pool, struct arena *arena);
+
 #endif

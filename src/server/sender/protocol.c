@@ -66,6 +66,7 @@ enum {
     RESULT_SECONDS,
     RESULT_REQUESTS,
     RESULT_UNANSWERED,
+    RESULT_REJECTED_RECIPIENTS,
     RESULT_FIELDS
 };
 enum {
@@ -388,6 +389,7 @@ void sender_result_write(struct buf *out, const struct notify_result *result)
     pb_write_f64(out, RESULT_SECONDS, result->seconds);
     pb_write_u64(out, RESULT_REQUESTS, result->requests);
     pb_write_bool(out, RESULT_UNANSWERED, result->is_unanswered);
+    pb_write_str(out, RESULT_REJECTED_RECIPIENTS, result->rejected_recipients);
 }
 
 bool sender_result_read(struct arena *arena, struct str message, struct notify_result *result)
@@ -408,6 +410,7 @@ bool sender_result_read(struct arena *arena, struct str message, struct notify_r
         .reason = (enum send_reason)reason,
         .retry_after_ms = pb_i64(&fields[RESULT_RETRY_AFTER]),
         .error = fields[RESULT_ERROR].bytes,
+        .rejected_recipients = fields[RESULT_REJECTED_RECIPIENTS].bytes,
         .seconds = pb_f64(&fields[RESULT_SECONDS]),
         .requests = (uint32_t)pb_u64(&fields[RESULT_REQUESTS]),
         .is_unanswered = pb_u64(&fields[RESULT_UNANSWERED]) != 0,

@@ -167,6 +167,40 @@ static void quoted_credentials_are_masked(void **state)
     smtp_session_deinit(&session);
 }
 
+/* Each row has the replies to three recipients. RFC 5321, section 4.2.1 makes 5xx permanent. */
+static void only_permanently_rejected_recipients_are_skipped(void **state)
+{
+    (void)state;
+    static const struct str recipients[] = { STR_INIT("a@x"), STR_INIT("b@x"), STR_INIT("c@x") };
+    static const struct {
+        const char *replies[3], *rejected; /* rejected is NULL if nothing is delivered. */
+    } rows[] = {
+        { { "250 ok\n", "250 ok\n", "250 ok\n" }, "" },
+        { { "550 no\n", "250 ok\n", "553-no\n553 no\n" }, "a@x, c@x" },
+        { { "550 no\n", "550 no\n", "550 no\n" }, NULL },
+        { { "250 ok\n", "550 no\n", "450 later\n" }, NULL },
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct smtp_job job = base_job;
+        struct smtp_session session = { .job = &job };
+        job.to = recipients;
+        job.to_count = ARRAY_LEN(recipients);
+        exchange(&session, "220 a\n250 m\n250 ok\n",
+                 "EHLO me\r\nMAIL FROM:<f@x>\r\nRCPT TO:<a@x>\r\n");
+        exchange(&session, rows[i].replies[0], "RCPT TO:<b@x>\r\n");
+        exchange(&session, rows[i].replies[1], "RCPT TO:<c@x>\r\n");
+        exchange(&session, rows[i].replies[2], rows[i].rejected ? "DATA\r\n" : "QUIT\r\n");
+        if (rows[i].rejected) {
+            exchange(&session, "354 go\n250 ok\n", "..hi\r\n.\r\nQUIT\r\n");
+            assert_string_equal(session.result.rejected, rows[i].rejected);
+        }
+        assert_int_equal(session.result.delivered, rows[i].rejected != NULL);
+        assert_int_equal(session.result.retry, rows[i].rejected == NULL);
+        smtp_session_deinit(&session);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -177,6 +211,7 @@ int main(void)
         cmocka_unit_test(confirmation_without_a_line_ending_counts),
         cmocka_unit_test(replies_before_the_handshake_are_forgotten),
         cmocka_unit_test(endless_reply_fails_at_the_limit),
+        cmocka_unit_test(only_permanently_rejected_recipients_are_skipped),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
