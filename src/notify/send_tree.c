@@ -4,12 +4,24 @@
  * If a rendered string parses in YAML 1.1 as a number, boolean, null, list or map, that value
  * replaces it and is not rendered again. A JSON string, as toJson writes it, loses its quotes.
  * Keys are rendered but never parsed. As with Go maps, keys
- * are written in sorted order and the last duplicate wins. YAML_DEPTH_MAX bounds the recursion. */
+ * are written in sorted order and the last duplicate wins. YAML_DEPTH_MAX and JSON_DEPTH_MAX bound
+ * the recursion.
+ *
+ * A YAML tree takes many times the memory of its text. Large JSON, such as all alerts of a group,
+ * is therefore converted in pieces, which gives the same output. */
 #include "notify/send.h"
 
+#include "base/json/reader.h"
 #include "base/json/tree.h"
+#include "base/mem.h"
 
 #include <stdlib.h>
+
+/* A JSON array or object above this size is converted one element at a time. */
+#define PIECE_BYTES_MAX (64 * 1024)
+
+/* What the string values of a tree contain. */
+enum string_kind { STRINGS_LITERAL, STRINGS_TEMPLATE, STRINGS_JSON };
 
 struct entry {
     struct str key;
@@ -17,9 +29,9 @@ struct entry {
     size_t order;
 };
 
-/* Writes node as JSON. If is_template is true, its strings are treated as templates. */
-static bool write_value(struct send_render *render, const struct yaml_node *node, bool is_template,
-                        struct json_writer *writer, struct err *err);
+/* Writes node as JSON. */
+static bool write_value(struct send_render *render, const struct yaml_node *node,
+                        enum string_kind strings, struct json_writer *writer, struct err *err);
 
 static bool is_text(const struct yaml_node *node)
 {
@@ -36,32 +48,32 @@ static int entry_order(const void *a, const void *b)
 }
 
 /* Writes a mapping, omitting entries whose key is not a string. */
-static bool write_map(struct send_render *render, const struct yaml_node *node, bool is_template,
-                      struct json_writer *writer, struct err *err)
+static bool write_map(struct send_render *render, const struct yaml_node *node,
+                      enum string_kind strings, struct json_writer *writer, struct err *err)
 {
-    struct entry *entries = arena_alloc_array(render->attempt->arena, node->n, sizeof *entries);
+    struct entry *entries = mem_alloc_array(node->n, sizeof *entries);
     size_t count = 0;
-    for (size_t i = 0; i < node->n; i++) {
+    for (size_t i = 0; i < node->n && !render->failed; i++) {
         const struct yaml_node *key = node->pairs[i].key;
         if (is_text(key))
             entries[count++] =
-                (struct entry){ is_template ? send_text(render, key->text) : key->text,
+                (struct entry){ strings == STRINGS_TEMPLATE ? send_text(render, key->text)
+                                                            : key->text,
                                 node->pairs[i].value, i };
-        if (render->failed)
-            return false;
     }
 
     qsort(entries, count, sizeof *entries, entry_order);
     jw_object(writer);
-    for (size_t i = 0; i < count; i++) {
+    bool ok = !render->failed;
+    for (size_t i = 0; ok && i < count; i++) {
         if (i + 1 < count && str_eq(entries[i].key, entries[i + 1].key))
             continue;
         jw_key(writer, entries[i].key);
-        if (!write_value(render, entries[i].value, is_template, writer, err))
-            return false;
+        ok = write_value(render, entries[i].value, strings, writer, err);
     }
     jw_object_end(writer);
-    return true;
+    mem_free(entries);
+    return ok;
 }
 
 /* Returns false if node uses a list or map as a key, which Go cannot decode. Text such as "[prod]:
@@ -90,6 +102,63 @@ static bool is_json_string(struct str text)
     return is_string;
 }
 
+static const struct yaml_node *string_node(struct arena *arena, struct str text)
+{
+    struct yaml_node *node = ARENA_NEW(arena, struct yaml_node);
+    *node = (struct yaml_node){ .kind = YAML_STRING, .text = text };
+    return node;
+}
+
+static bool is_large_json_collection(struct arena *arena, struct str text)
+{
+    if (text.n <= PIECE_BYTES_MAX)
+        return false;
+    struct json_reader reader;
+    json_reader_init(&reader, text, arena);
+    const enum jr_type type = jr_peek(&reader);
+    return (type == JR_ARRAY || type == JR_OBJECT) && jr_skip(&reader) &&
+           jr_finish(&reader, &(struct err){ 0 });
+}
+
+/* Writes valid JSON as write_value() would write its tree. Fails if YAML does not allow one of its
+ * characters. */
+static bool write_json(struct send_render *render, struct str json, struct json_writer *writer,
+                       struct err *err)
+{
+    struct arena *arena = render->attempt->arena;
+    if (!is_large_json_collection(arena, json)) {
+        struct yaml_doc doc = { 0 };
+        const bool ok = yaml_parse(&doc, json, err) &&
+                        write_value(render, doc.root, STRINGS_LITERAL, writer, err);
+        yaml_doc_deinit(&doc);
+        return ok;
+    }
+
+    struct json_reader reader;
+    struct str key, piece;
+    json_reader_init(&reader, json, arena);
+    if (jr_peek(&reader) == JR_ARRAY) {
+        jr_array(&reader);
+        jw_array(writer);
+        while (jr_element(&reader) && jr_raw(&reader, &piece))
+            if (!write_json(render, piece, writer, err))
+                return false;
+        jw_array_end(writer);
+        return true;
+    }
+
+    struct yaml_pair *pairs = NULL;
+    size_t count = 0, capacity = 0;
+    jr_object(&reader);
+    while (jr_member(&reader, &key) && jr_raw(&reader, &piece)) {
+        ARENA_RESERVE(arena, pairs, capacity, count + 1);
+        pairs[count++] = (struct yaml_pair){ .key = string_node(arena, key),
+                                             .value = string_node(arena, piece) };
+    }
+    const struct yaml_node mapping = { .kind = YAML_MAPPING, .n = count, .pairs = pairs };
+    return write_map(render, &mapping, STRINGS_JSON, writer, err);
+}
+
 /* Renders text and writes it as a string or as the YAML value that it represents. */
 static bool write_rendered(struct send_render *render, struct str text, struct json_writer *writer,
                            struct err *err)
@@ -98,21 +167,32 @@ static bool write_rendered(struct send_render *render, struct str text, struct j
     if (render->failed)
         return false;
 
-    struct yaml_doc doc = { 0 };
     struct err ignored = { 0 };
+    if (is_large_json_collection(render->attempt->arena, s)) {
+        const struct json_writer before = *writer;
+        const size_t start = writer->out->n;
+        if (!write_json(render, s, writer, &ignored)) {
+            *writer = before;
+            buf_truncate(writer->out, start);
+            jw_str(writer, s);
+        }
+        return true;
+    }
+
+    struct yaml_doc doc = { 0 };
     bool ok = true;
     if (!yaml_parse(&doc, s, &ignored) ||
         (doc.root && ((is_text(doc.root) && !is_json_string(s)) || !is_decodable(doc.root))))
         jw_str(writer, s);
     else
-        ok = write_value(render, doc.root, /*is_template=*/false, writer, err);
+        ok = write_value(render, doc.root, STRINGS_LITERAL, writer, err);
 
     yaml_doc_deinit(&doc);
     return ok;
 }
 
-static bool write_value(struct send_render *render, const struct yaml_node *node, bool is_template,
-                        struct json_writer *writer, struct err *err)
+static bool write_value(struct send_render *render, const struct yaml_node *node,
+                        enum string_kind strings, struct json_writer *writer, struct err *err)
 {
     switch (node ? node->kind : YAML_NULL) {
     case YAML_NULL:
@@ -131,19 +211,21 @@ static bool write_value(struct send_render *render, const struct yaml_node *node
         return jw_f64_checked(writer, node->f, err);
     case YAML_TIMESTAMP:
     case YAML_STRING:
-        if (is_template)
+        if (strings == STRINGS_JSON)
+            return write_json(render, node->text, writer, err);
+        if (strings == STRINGS_TEMPLATE)
             return write_rendered(render, node->text, writer, err);
         jw_str(writer, node->text);
         break;
     case YAML_SEQUENCE:
         jw_array(writer);
         for (size_t i = 0; i < node->n; i++)
-            if (!write_value(render, node->items[i], is_template, writer, err))
+            if (!write_value(render, node->items[i], strings, writer, err))
                 return false;
         jw_array_end(writer);
         break;
     case YAML_MAPPING:
-        return write_map(render, node, is_template, writer, err);
+        return write_map(render, node, strings, writer, err);
     }
     return true;
 }
@@ -151,7 +233,7 @@ static bool write_value(struct send_render *render, const struct yaml_node *node
 bool send_tree_json(struct send_render *render, const struct yaml_node *tree,
                     struct json_writer *writer, struct err *err)
 {
-    bool ok = write_value(render, tree, /*is_template=*/true, writer, err);
+    bool ok = write_value(render, tree, STRINGS_TEMPLATE, writer, err);
     if (!ok && render->failed)
         *err = render->err;
     return ok;
