@@ -258,6 +258,23 @@ static void check_constant(const struct checker *checker, const struct bind *ent
     }
 }
 
+/* Reports the built-in description with version 3 of Jira's API, which takes only JSON there. */
+static void check_jira_description(const struct checker *checker, struct str text, uint32_t line)
+{
+    if (checker->type != &jira_type ||
+        !str_eq(text, STR("{{ template \"jira.default.description\" . }}")) ||
+        !str_contains(buf_view(&checker->linter->field), STR(".description")))
+        return;
+
+    const struct str api_url = *(const struct str *)find_setting(checker, "api_url");
+    if (str_ends(str_trim_set(api_url, STR("/")), STR("/3")) &&
+        !template_uses_file(checker->set, text))
+        lint_report_as(
+            checker->linter, FINDING_REJECTED_VALUE, line,
+            "end api_url in /2, or write a description in Atlassian Document Format",
+            "Jira's API v3 does not accept the default description, so no issue can be created");
+}
+
 static void check_text(struct checker *checker, const struct bind *entry, struct str text,
                        uint32_t line)
 {
@@ -266,6 +283,9 @@ static void check_text(struct checker *checker, const struct bind *entry, struct
             check_constant(checker, entry, text, line);
         return;
     }
+
+    if (checker->linter->reviews & CONFIG_REVIEW_RENDERING)
+        check_jira_description(checker, text, line);
 
     struct lint_template template = describe_use(checker, entry);
     template.text = text;

@@ -211,6 +211,20 @@ static void constant_that_the_service_rejects_is_reported(void **state)
     assert_clean(review, RECEIVER "  pagerduty_configs: [{service_key: k, severity: page}]");
 }
 
+#define JIRA(settings) RECEIVER "  jira_configs: [{project: P, issue_type: Bug, " settings "}]\n"
+
+/* Version 3 of Jira's REST API takes a description only in Atlassian Document Format. */
+static void jira_v3_with_the_default_description_is_reported(void **state)
+{
+    (void)state;
+    const enum config_review review = CONFIG_REVIEW_RENDERING;
+    assert_finding(review, JIRA("api_url: 'http://j/rest/api/3/'"),
+                   ":4: receivers[0].jira_configs[0].description");
+    assert_finding(review, JIRA("") "global: {jira_api_url: 'http://j/rest/api/3'}", "API v3");
+    assert_clean(review, JIRA("api_url: 'http://j/rest/api/2'"));
+    assert_clean(review, JIRA("api_url: 'http://j/rest/api/3', description: '{}'"));
+}
+
 static void missing_template_files_are_one_finding(void **state)
 {
     (void)state;
@@ -409,6 +423,7 @@ int main(void)
         cmocka_unit_test(interval_that_children_bypass_is_reported),
         cmocka_unit_test(heartbeat_that_notifies_nobody_is_reported),
         cmocka_unit_test(constant_that_the_service_rejects_is_reported),
+        cmocka_unit_test(jira_v3_with_the_default_description_is_reported),
         cmocka_unit_test(missing_template_files_are_one_finding),
         cmocka_unit_test(template_error_describes_the_value),
         cmocka_unit_test(inhibition_needs_target_matchers),
