@@ -34,7 +34,9 @@ static const struct str substitute_reasons[] = {
 
 void send_render_init(struct send_render *render, struct send_attempt *attempt, size_t alerts_max)
 {
-    *render = (struct send_render){ .attempt = attempt, .bytes_left = SEND_TEXT_BYTES_MAX };
+    *render = (struct send_render){ .attempt = attempt,
+                                    .bytes_left = SEND_TEXT_BYTES_MAX,
+                                    .yaml_bytes_max = YAML_BYTES_MAX };
     if (attempt->is_substitute) {
         /* The memory that is reserved for a large group has no room for a second copy. */
         render->data = *attempt->template_data;

@@ -30,6 +30,8 @@ struct send_render {
     struct render_data data;
     struct template_hooks hooks;
     size_t bytes_left;
+    size_t
+        yaml_bytes_max; /* send_tree_json() leaves a longer text as a string, unless it is JSON. */
     bool failed;
     struct err err;
 };

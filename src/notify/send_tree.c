@@ -181,7 +181,7 @@ static bool write_rendered(struct send_render *render, struct str text, struct j
 
     struct yaml_doc doc = { 0 };
     bool ok = true;
-    if (!yaml_parse(&doc, s, &ignored) ||
+    if (s.n > render->yaml_bytes_max || !yaml_parse(&doc, s, &ignored) ||
         (doc.root && ((is_text(doc.root) && !is_json_string(s)) || !is_decodable(doc.root))))
         jw_str(writer, s);
     else

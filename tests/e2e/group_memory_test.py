@@ -50,6 +50,36 @@ def test_long_text_limits_a_group_only_if_it_is_rendered(kind, url_bytes, text_b
     assert "Sender process failed" not in pod.output()
 
 
+INSTANCES = '{{ template "pagerduty.default.instances" .Alerts.Firing }}'
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [{}, {"severity": "invalid"}, {"details": {"firing": INSTANCES}}],
+    ids=["default", "substitute", "text"],
+)
+def test_large_group_reaches_pagerduty(settings):
+    """PagerDuty's details have all alerts, and are parsed as YAML."""
+    sink = Sink(lambda n, path, body: 400 if b'"severity":"invalid"' in body else 200)
+    pager = {"url": sink.url, "routing_key": "key", **settings}
+    pod = start_pod({"pagerduty_configs": [pager]}, group_wait="10s", group_interval="10s")
+    for first in range(0, 20_000, 500):
+        ids = range(first, first + 500)
+        alerts = [alert("A", {f"label{k}": f"value-{i}" for k in range(12)}) for i in ids]
+        call(pod.port, "POST", "/api/v2/alerts", alerts, timeout=PATIENCE)
+    accepted = 20_000 - int(samples(pod.port)["tocsin_alerts_rejected_total"])
+    assert accepted >= 9000
+
+    def is_paged():
+        payload = sink.bodies()[-1]["payload"]
+        return f"FIRING:{accepted}" in payload["summary"] and payload["severity"] == "error"
+
+    wait_for("the page", lambda: sink.calls and is_paged(), deadline=PATIENCE, every=0.5)
+    pids = process_tree(pod.pid)
+    assert sum(status_field(p, "VmHWM") - status_field(p, "RssFile") for p in pids) < 100 * 1024
+    assert "Sender process failed" not in pod.output()
+
+
 def test_burst_leaves_only_some_of_its_connections_open():
     """The receiver responds when 200 requests are in progress. Each connection has a thread."""
     barrier, connections = threading.Barrier(200), set()

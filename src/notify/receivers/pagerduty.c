@@ -404,6 +404,9 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
         return check_response(attempt, config, res, why);
 
     send_render_init(&event.render, attempt, /*alerts_max=*/0);
+
+    /* A detail far above the limit is dropped unparsed. Its tree could exhaust the memory. */
+    event.render.yaml_bytes_max = 4 * BODY_BYTES_MAX;
     if (!render_details(attempt, config, &event, &err))
         return send_fail(why, SEND_REASON_TEMPLATE, "failed to render details: %s", err.text);
 

@@ -175,6 +175,20 @@ static void webhook_payload_strings_are_decoded_after_rendering(void **state)
     }
 }
 
+/* The spaces make the array and the outer object large. Go writes the keys of a map in order. */
+static void webhook_large_json_value_has_sorted_keys(void **state)
+{
+    (void)state;
+    configure(RECEIVER_WEBHOOK,
+              "url: http://x\n"
+              "payload: {v: '{\"z\": [{\"b\": 1.0, \"a\": \"2\"}, {{ printf \"%70000s\" \"\" }}"
+              "\"3\", null], \"y\": \"no\"}'}\n");
+
+    assert_int_equal(start_attempt(), SEND_REQUEST);
+    const struct str body = str_trim(request.body);
+    assert_str(body, "{\"v\":{\"y\":\"no\",\"z\":[{\"a\":\"2\",\"b\":1},\"3\",null]}}");
+}
+
 /* The rendered string is parsed as YAML, in which .inf is infinity. JSON has no such number. */
 static void webhook_payload_invalid_as_json_fails_permanently(void **state)
 {
@@ -213,6 +227,7 @@ int main(void)
         TEST(webhook_payload_strings_are_decoded_after_rendering),
         TEST(webhook_payload_invalid_as_json_fails_permanently),
         TEST(webhook_payload_template_error_fails_permanently),
+        TEST(webhook_large_json_value_has_sorted_keys),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
