@@ -35,16 +35,24 @@ USER, PASSWORD, SECRET = "am", "pa ss", "cram secret"
 
 class SmtpServer:
     """An SMTP server that advertises `mechanisms` verbatim. `tls` enables STARTTLS, or implicit TLS
-    if `implicit` is set. `refuse` maps an SMTP command to an error reply.
+    if `implicit` is set. `reject` maps an SMTP command to an error reply. It also rejects the
+    addresses in `unknown`, and a message of more than `size_max` bytes.
     """
 
     def __init__(
-        self, mechanisms="", tls=None, implicit=False, reject=None, extensions=("8BITMIME",)
+        self,
+        mechanisms="",
+        tls=None,
+        implicit=False,
+        reject=None,
+        extensions=("8BITMIME",),
+        size_max=None,
     ):
         self.mechanisms = mechanisms
         self.tls = tls
         self.implicit = implicit
         self.reject = reject or {}
+        self.unknown, self.size_max = [], size_max
         self.extensions = list(extensions)
         self.mails, self.sessions = [], []
         ready = threading.Event()
@@ -112,6 +120,8 @@ class SmtpServer:
             elif verb == "MAIL":
                 state["from"] = rest
                 await send_line("250 ok")
+            elif verb == "RCPT" and rest[len("TO:<") : -1] in self.unknown:
+                await send_line("550 no such user")
             elif verb == "RCPT":
                 state["to"].append(rest)
                 await send_line("250 ok")
@@ -120,6 +130,9 @@ class SmtpServer:
                 message = bytearray()
                 while (part := await reader.readline()) not in (b".\r\n", b""):
                     message += part[1:] if part.startswith(b".") else part
+                if self.size_max and len(message) > self.size_max:
+                    await send_line("552 message too large")
+                    continue
                 state["message"] = bytes(message)
                 self.mails.append(state)
                 await send_line("250 queued")
