@@ -435,7 +435,7 @@ def test_each_smtp_auth_mechanism_works():
 
 def test_smtp_rejections_are_reported_and_retried_as_upstream():
     """Each receiver but "good" has one fault, whose message must be logged with its name. Failed
-    SMTP sessions are retried. After a template error, the email is sent with the error text."""
+    SMTP sessions are retried. Without substitutes, a template error becomes the email's text."""
     ca = Authority("mail")
     smarthosts = {
         "no starttls": SmtpServer(),
@@ -472,7 +472,8 @@ def test_smtp_rejections_are_reported_and_retried_as_upstream():
         "template": "execute html template",
         "address": "parse 'to' addresses",
     }
-    server = Server(configuration(receivers))
+    extensions = write(scratch() + "/extensions.yml", "global: {substitute_message: false}")
+    server = Server(configuration(receivers), extra=[f"--config.extensions-file={extensions}"])
     post_alerts(server.port, alert("Mail"))
     wait_for("the email to the working server", lambda: good.mails, deadline=15)
 

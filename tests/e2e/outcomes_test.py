@@ -135,6 +135,7 @@ def test_message_that_may_lack_the_alert_is_not_notified_on_any_replica():
     }
     routes = [{"receiver": name, "continue": True} for name in receivers]
     config = {
+        "global": {"substitute_message": False},
         "route": {"receiver": "long", "group_wait": "0s", "routes": routes},
         "receivers": [{"name": name, **settings} for name, settings in receivers.items()],
     }
