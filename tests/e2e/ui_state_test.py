@@ -486,6 +486,21 @@ def test_replica_with_different_rules_is_reported(shared_browser, replicas, rule
     assert reload(replicas[1], ROUTE + METRICS) == 200
 
 
+def test_status_page_shows_the_error_behind_a_substitute(shared_browser):
+    discord = {"webhook_url": Sink().url, "title": "{{ .Missing }}"}
+    config = {
+        "route": {"receiver": "chat", "group_wait": "0s"},
+        "receivers": [{"name": "chat", "discord_configs": [discord]}],
+    }
+    server = Server(json.dumps(config))
+    post_alerts(server.port, alert("Down"))
+    path = "/api/v2/tocsin/integrations"
+    wait_for("the substitute", lambda: get_json(server.port, path)["integrations"])
+
+    shared_browser.load(server.port, "status")
+    shared_browser.see("as a substitute after the error: title: template:")
+
+
 TWO_ROUTES = """
 global: {resolve_timeout: 1h}
 route:
