@@ -27,7 +27,8 @@ class Incident:
     fired_after_s: dict = dataclasses.field(default_factory=dict)  # By the name of the server.
     escalated: bool = False
     acknowledged: bool = False
-    flapped: bool = False  # Its receiver got a resolution, or a page after the acknowledgement.
+    spans_replacement: bool = False  # A replica has started with an empty disk since it began.
+    flapped: bool = False  # A notification has shown that a flush found it resolved.
     escalated_without_flap: bool = False  # It escalated before that.
     held: bool = False
 
@@ -71,7 +72,15 @@ class Incidents:
             if incident.paged_after_s is None:
                 incident.paged_after_s = incident.age_s()
                 self.deployment.audit.record_first_page(incident.name)
-            incident.flapped |= incident.acknowledged or b'"status":"resolved"' in request.body
+
+            # A replaced replica flushes at another phase, and can find an end that is never sent.
+            # Without one, a page after the acknowledgement suggests that the latter was lost.
+            is_new_incident = incident.acknowledged and incident.spans_replacement
+            incident.flapped |= is_new_incident or b'"status":"resolved"' in request.body
+
+    def record_replacement(self):
+        for incident in self.snapshot():
+            incident.spans_replacement = True
 
     def advance(self):
         """Ends the incidents that were paged or missed, and posts those of the source `client`."""

@@ -90,6 +90,7 @@ def replace(deployment, rng):
         for directory in Path(replica.data).iterdir():
             shutil.rmtree(directory)
         replica.start()
+        deployment.incidents.record_replacement()
 
 
 @operation(weight=1)

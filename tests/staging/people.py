@@ -73,8 +73,9 @@ def acknowledge_before_missed_scrapes(deployment, rng):
     """Checks escalation while one server of the Prometheus pair misses scrapes and so resolves its
     alerts. Three incidents go to `oncall`, which escalates after MANAGER_AFTER_S. `steady` comes
     from an API client and is acknowledged, so it must not escalate. `flapping` comes from the pair
-    and is acknowledged, so it may escalate only after `oncall` was notified of its end or of a new
-    incident. `ignored` comes from the pair and is not acknowledged, so it must escalate.
+    and is acknowledged, so it may escalate only after `oncall` was notified of its end, or was
+    paged again after a replica was replaced. `ignored` comes from the pair and is not acknowledged,
+    so it must escalate.
     """
     replica = deployment.replicas[0]
     judge = deployment.judge
