@@ -14,8 +14,8 @@
 /* Repeated attempts read at most about 1 MB per second. */
 static const size_t RETRY_BYTES_PER_MS = 1000;
 
-/* Merges one slice of the unresolved alerts. Returns true if more remain. A resolved alert is left
- * out, because its previous owner may have notified the resolution. */
+/* Merges one slice of the alerts. Returns true if more remain. A resolution is sent only where the
+ * notification log still has the alert as firing (rule 8 of internals/alert-status.md). */
 static bool merge_alerts(struct alert_engine *engine, struct engine_time now)
 {
     struct dispatch_alert slice[DISPATCH_ALERTS_MAX];
@@ -36,8 +36,7 @@ static bool merge_alerts(struct alert_engine *engine, struct engine_time now)
         if (alert->newer.n && alert_record_parse(arena, buf_view(&alert->newer), &newer, &err))
             record->update.reports = newer.update.reports;
 
-        if (alert_reports_are_shared(record->update.reports) &&
-            alert_reports_state(record->update.reports, now.wall) != ALERT_RESOLVED)
+        if (alert_reports_are_shared(record->update.reports))
             slice[n++] = (struct dispatch_alert){ .update = &record->update };
     }
 

@@ -159,7 +159,7 @@ static void successor_repeats_no_notification_of_its_predecessor(void **state)
 
         assert_false(effects_contain("notify"));
         assert_int_equal(alert_state("notified"), ALERT_FIRING);
-        assert_null(find_alert("resolved"));
+        assert_int_equal(alert_state("resolved"), ALERT_RESOLVED);
     }
 }
 
@@ -173,6 +173,63 @@ static void successor_sends_the_page_that_its_predecessor_owed(void **state)
     alert_engine_free(other_engine);
     run_for_ms(GROUP_WAIT_MS + 5000);
 
+    assert_true(effects_contain("notify 1 alert"));
+}
+
+/* The resolution arrives before or during the overlap, and the predecessor ends before or after
+ * its next flush. The receiver needs one resolution, and a page when the alert fires again. */
+static void takeover_resolves_once_and_pages_for_a_recurrence(void **state)
+{
+    (void)state;
+    static const struct {
+        enum restore_source source;
+        bool ends_in_overlap, is_flushed;
+    } cases[] = {
+        { .source = FROM_JOURNAL },
+        { .source = FROM_SNAPSHOT },
+        { .source = FROM_JOURNAL, .ends_in_overlap = true },
+        { .source = FROM_SNAPSHOT, .is_flushed = true },
+        { .source = FROM_JOURNAL, .ends_in_overlap = true, .is_flushed = true },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        reset_fixture();
+        start_predecessor();
+        fire_alert("A");
+        run_for_ms(GROUP_WAIT_MS + GROUP_INTERVAL_MS - 10000);
+        if (!cases[i].ends_in_overlap)
+            resolve_alert("A");
+        start_successor();
+        switch_engines();
+        if (cases[i].ends_in_overlap)
+            resolve_alert("A");
+        run_for_ms(cases[i].is_flushed ? 20000 : 2000);
+        assert_int_equal(effects_contain("notify"), cases[i].is_flushed);
+
+        end_engine(cases[i].source);
+        run_for_ms(GROUP_INTERVAL_MS);
+        assert_int_equal(effects_contain("notify"), !cases[i].is_flushed);
+
+        clear_effects();
+        fire_alert("A");
+        run_for_ms(GROUP_WAIT_MS + 5000);
+        assert_true(effects_contain("notify 1 alert"));
+    }
+}
+
+static void stored_resolution_does_not_end_a_later_firing(void **state)
+{
+    (void)state;
+    start_predecessor();
+    fire_alert("A");
+    run_for_ms(1000);
+    resolve_alert("A");
+    start_successor();
+    fire_alert("A");
+
+    alert_engine_free(other_engine);
+    run_for_ms(GROUP_WAIT_MS + 5000);
+
+    assert_int_equal(alert_state("A"), ALERT_FIRING);
     assert_true(effects_contain("notify 1 alert"));
 }
 
@@ -284,6 +341,8 @@ int main(void)
         ENGINE_TEST(shutdown_takes_a_lock_that_was_just_released),
         ENGINE_TEST(successor_repeats_no_notification_of_its_predecessor),
         ENGINE_TEST(successor_sends_the_page_that_its_predecessor_owed),
+        ENGINE_TEST(takeover_resolves_once_and_pages_for_a_recurrence),
+        ENGINE_TEST(stored_resolution_does_not_end_a_later_firing),
         ENGINE_TEST(resolution_at_the_successor_ends_the_stored_alert),
         ENGINE_TEST(takeover_restores_the_start_of_an_incident),
         ENGINE_TEST(alerts_of_a_long_suspended_predecessor_are_not_merged),
