@@ -192,6 +192,10 @@ class Node:
         if schedule.has_ranges:
             scraping += [f"--grpc-address={self.ip}:10901", "--query.replica-label=replica"]
 
+            # Servers with different host names scrape the same target at different moments.
+            seed = schedule.arguments[0]
+            run(*self.enter, "hostname", f"seed{seed}-replica{index}")
+
         self.alerting = self.scraping = None
         if server and schedule.layout == "combined":
             self.alerting = self.scraping = Program(
@@ -240,15 +244,16 @@ class Node:
                 program.shift_go_clock(schedule.clocks[index])
 
     def connect(self):
-        """Creates the network namespace, which a sleeping process keeps alive, and links it to the
-        hub with a veth pair. `enter` becomes the prefix that runs a command in it.
+        """Creates the network and UTS namespaces, which a sleeping process keeps alive, and a veth
+        pair to the hub. `enter` becomes the prefix that runs a command in them.
         """
         holder = subprocess.Popen(
-            ["unshare", "--net", "sh", "-c", "echo && exec sleep infinity"], stdout=subprocess.PIPE
+            ["unshare", "--net", "--uts", "sh", "-c", "echo && exec sleep infinity"],
+            stdout=subprocess.PIPE,
         )
         holder.stdout.readline()
         self.enter, link, gateway = (
-            ["nsenter", f"--net=/proc/{holder.pid}/ns/net"],
+            ["nsenter", f"--target={holder.pid}", "--net", "--uts"],
             f"node{self.index}",
             f"10.0.{self.index}.1",
         )

@@ -20,7 +20,7 @@ class Side:
     """What the receivers of one side accepted, by alert and by group."""
 
     def __init__(self, messages, outcomes=(), escalates=False, graphs=()):
-        self.graphs = graphs  # For each replica, the values of some queries by time.
+        self.graphs = graphs  # (replica, time of reading, the values of some queries by time)
         self.escalates = escalates  # Whether its configuration has an escalation step.
         self.outcomes = outcomes  # What each tocsin replica reports.
         self.notices = collections.defaultdict(list)

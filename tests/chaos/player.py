@@ -21,6 +21,7 @@ import urllib.parse
 from pathlib import Path
 
 import routine
+import workload
 from cluster import HUB, HUB_HOST, HUB_PORT, Node, SetupError, require, run, wait_for
 from schedule import RECEIVER_FAULTS, RULE_WAITS, Message, Operation, Schedule
 
@@ -41,8 +42,13 @@ def timestamp(offset=0):
     return moment.isoformat(timespec="milliseconds")
 
 
+def alert_name(labels):
+    """Returns the ID of a scheduled alert, or the name and any pod of another alert."""
+    return labels.get("id") or f"{labels['alertname']} {labels.get('pod', '')}".strip()
+
+
 class Fixture(HttpServer):
-    """The scrape target and the webhook receiver."""
+    """The scrape targets, their discovery and the webhook receiver."""
 
     class Handler(HttpHandler):
         protocol_version = "HTTP/1.1"
@@ -53,9 +59,13 @@ class Fixture(HttpServer):
 
         def do_GET(self):
             player = self.server.player
-            is_steady = self.path == "/steady"
-            response = player.scrape_steady() if is_steady else player.scrape(self.node())
-            self.respond(*response, Content_Type=METRICS_TYPE)
+            if self.path == "/discovery":
+                groups = workload.discover(player.schedule.pods, player.now())
+                self.respond(200, json.dumps(groups).encode(), Content_Type="application/json")
+            elif self.path.startswith("/metrics"):
+                self.respond(*player.scrape(self.node()), Content_Type=METRICS_TYPE)
+            else:
+                self.respond(*player.scrape_workload(self.path[1:]), Content_Type=METRICS_TYPE)
 
         def do_POST(self):
             message = json.loads(self.read_body())
@@ -154,6 +164,7 @@ class Player:
         self.messages = []
         self.stalls = []
         self.changes = []  # The routine changes, as operations.
+        self.graphs = []  # See Side.graphs.
         self.started_at = time.time()
         self.has_extensions = schedule.extensions and "tocsin" in paths
         self.pager = "/pager/0"
@@ -173,6 +184,9 @@ class Player:
         self.nodes = [Node(paths, schedule, index) for index in range(schedule.count + 1)]
         self.replicas = self.nodes[: schedule.count]
         self.write_rules()
+        if schedule.has_ranges:
+            for name, text in workload.read_chart_rules().items():
+                Path(name).write_text(text)
         for node in self.nodes:
             self.write_config(node)
         started = [
@@ -256,6 +270,7 @@ class Player:
             "global": dict(resolve_timeout=f"{timers.resolve_timeout}s"),
             "route": dict(
                 receiver="other",
+                group_by=["alertname", "pod"],
                 group_wait=f"{timers.group_wait}s",
                 group_interval=f"{timers.group_interval}s",
                 routes=routes,
@@ -293,12 +308,7 @@ class Player:
         }
         if self.schedule.has_ranges:
             scraping["global"]["external_labels"] = dict(replica=str(node.index))
-            steady = [
-                dict(targets=[HUB], labels=dict(pod=str(n))) for n in range(routine.STEADY_TARGETS)
-            ]
-            scraping["scrape_configs"].append(
-                dict(job_name="steady", metrics_path="/steady", static_configs=steady)
-            )
+            scraping["scrape_configs"] += workload.scrape_configs(targets[: self.schedule.count])
         sending = dict(alerting=dict(alertmanagers=[dict(static_configs=[dict(targets=targets)])]))
         for program in node.programs:
             config = self.alerting_config() if program is node.alerting else sending
@@ -340,7 +350,7 @@ class Player:
             dict(name="hourly", interval="1h", rules=[dict(record="report", expr="count(up)")])
         ] * self.schedule.hourly
         if self.schedule.has_ranges:
-            groups.append(dict(name="ranges", rules=routine.RANGE_RULES))
+            groups.append(dict(name="ranges", rules=workload.RULES))
         if self.changes:
             unused = [dict(record=name, expr="vector(1)") for name in self.unused]
             groups.append(dict(name="unused", rules=unused))
@@ -400,34 +410,42 @@ class Player:
             if action:
                 background(action, *arguments)
         outcomes = [self.read_outcomes(node) for node in self.nodes if node.alerting]
+        messages = sorted(self.messages, key=lambda message: message.time)
+
+        # Each replica must have its graphs without the help of the others.
+        for node in self.replicas if schedule.has_ranges else []:
+            with contextlib.ExitStack() as stack:
+                for other in set(self.replicas) - {node}:
+                    stack.enter_context(other.paused())
+                self.record_graphs(node)
         return dict(
-            messages=sorted(self.messages, key=lambda message: message.time),
+            messages=messages,
             stalls=self.stalls,
             changes=self.changes,
-            graphs=[self.read_graphs(node) for node in self.replicas if schedule.has_ranges],
+            graphs=self.graphs,
             escalates=self.has_extensions,
             outcomes=[outcome for outcome in outcomes if outcome],
             crashes=[report for node in self.nodes for report in self.read_crashes(node)],
         )
 
-    def read_graphs(self, node):
-        """Returns the values of routine.GRAPHS by second, while the other replicas are paused."""
+    def record_graphs(self, node):
+        """Records the values of workload.GRAPHS that a replica has so far."""
+        until = min(int(self.now()), self.schedule.seconds)
+        if not self.schedule.has_ranges or until <= workload.GRAPHS_FROM_S:
+            return
         period = dict(
-            start=self.zero + routine.GRAPHS_FROM_S, end=self.zero + self.schedule.seconds, step=5
+            start=self.zero + workload.GRAPHS_FROM_S,
+            end=self.zero + until,
+            step=workload.GRAPH_STEP_S,
         )
         graphs = {}
-        with contextlib.ExitStack() as stack:
-            for other in set(self.replicas) - {node}:
-                stack.enter_context(other.paused())
-            for query in routine.GRAPHS:
-                parameters = urllib.parse.urlencode(dict(period, query=query))
-                status, body = node.scraping.request(
-                    f"/api/v1/query_range?{parameters}", timeout=30
-                )
-                result = json.loads(body)["data"]["result"] if status == 200 else []
-                points = result[0]["values"] if result else []
-                graphs[query] = {round(at - self.zero): float(value) for at, value in points}
-        return graphs
+        for query in workload.GRAPHS:
+            parameters = urllib.parse.urlencode(dict(period, query=query))
+            status, body = node.scraping.request(f"/api/v1/query_range?{parameters}", timeout=30)
+            result = json.loads(body)["data"]["result"] if status == 200 else []
+            points = result[0]["values"] if result else []
+            graphs[query] = {round(at - self.zero): float(value) for at, value in points}
+        self.graphs.append((node.index, until, graphs))
 
     def read_crashes(self, node):
         """Returns a report for each crash of a node's tocsin that the schedule did not cause."""
@@ -494,21 +512,34 @@ class Player:
 
     def scrape(self, node):
         """Returns the status and the body of a scrape. Each rule alert has a series that is 1
-        during its incidents and otherwise 0. A "blind" operation fails the scrapes of one node.
+        during its incidents and otherwise 0. With the targets of workload.py, every second series
+        is absent instead of 0. A "blind" operation fails the scrapes of one node.
         """
         fault, now, lines = self.current("blind"), self.now(), []
         for subject in (a for a in self.schedule.alerts if a.source == "rule"):
+            is_transient = self.schedule.has_ranges and int(subject.labels["id"]) % 2
+            if is_transient and not subject.is_active(now):
+                continue
             labels = ",".join(
                 f'{name}="{value}"' for name, value in subject.labels.items() if name != "alertname"
             )
             lines.append(f"{subject.labels['alertname']}{{{labels}}} {subject.is_active(now):d}\n")
         return (500, b"") if fault and fault.node == node else (200, "".join(lines).encode())
 
-    def scrape_steady(self):
-        """Returns the status and the body of a scrape with the series of routine.RANGE_RULES."""
-        lines = [f"requests_total {100 * (time.time() - self.started_at):.0f}\n"]
-        lines += [f"run_seconds {max(self.now(), 0):.0f}\n"]
-        lines += ["backup_done 1\n"] if self.now() < 30 else []
+    def scrape_workload(self, target):
+        """Returns the status and the body of a scrape of "steady" or a pod."""
+        now = max(self.now(), 0)
+        if target == "steady":
+            requests = workload.REQUESTS_PER_S * (time.time() - self.started_at)
+            lines = [f"requests_total {requests:.0f}\n", f"run_seconds {now:.0f}\n"]
+            lines += ["backup_done 1\n"] if now < 30 else []
+            first = int(now / workload.CHURN_S)
+            lines += [f'session_open{{n="{first + n}"}} 1\n' for n in range(workload.SESSIONS)]
+        else:
+            pod = self.schedule.pods[target]
+            if now >= pod.failure:
+                return 503, b""
+            lines = [f"pod_deletion_time_seconds {self.zero + pod.end:.0f}\n"]
         return 200, "".join(lines).encode()
 
     def receive(self, node, path, message):
@@ -522,10 +553,7 @@ class Player:
             delay, status = RESPONSES[fault.kind]
             time.sleep(delay)
         if status == 200:
-            alerts = {
-                a["labels"].get("id", a["labels"]["alertname"]): a["status"]
-                for a in message["alerts"]
-            }
+            alerts = {alert_name(a["labels"]): a["status"] for a in message["alerts"]}
             self.messages.append(
                 Message(
                     arrived,
@@ -671,7 +699,7 @@ class Player:
     def make_routine_changes(self):
         """Rolls out one change after the other, until shortly before the end of the run."""
         self.sleep_until(0)
-        for change in self.schedule.draw_changes():
+        for change, pause_s in self.schedule.draw_changes():
             replaced = [op.end for op in self.changes if "replace" in op.kind]
             if replaced and self.now() < replaced[-1] + self.schedule.edit_delay():
                 change = change.removesuffix("+edit")
@@ -683,6 +711,8 @@ class Player:
                 if began > self.schedule.seconds - 90:
                     return
                 self.write_config(node)
+                if "replace" in change:
+                    self.record_graphs(node)  # The new disk gets the samples of another replica.
                 if "reload" in change:
                     node.reload(node.alerting)
                 else:
@@ -694,6 +724,7 @@ class Player:
                     Operation(round(began), round(self.now()), change, node.index, None)
                 )
                 time.sleep(routine.MIN_READY_S)
+            time.sleep(pause_s)
 
     # Configuration
 

@@ -1,12 +1,14 @@
 """The scenario of routine changes: two clusters of three get the same input. Nobody touches one,
-and the other is reloaded, restarted, edited and given empty disks without pause.
+and the other is reloaded, restarted, edited and given empty disks.
 
 No change excuses a difference. The checks allow only for the phase of timers and scrapes.
 """
 
 import collections
+import itertools
 import random
 
+import workload
 from judge import Case, count_duplicates
 from schedule import CHANNELS, Schedule, overlaps
 
@@ -17,21 +19,7 @@ MIN_READY_S = 10  # As in the chart, a rollout continues when a replica has been
 FAILURES = ("lost", "late", "open", "unrepeated", "unescalated")
 FAILURES += ("false page", "false resolution", "false step", "other alert", "wrong graph")
 FIGURES = ("incidents", "paged", "judged", *FAILURES, "omitted resolution", "uninhibited")
-FIGURES += ("duplicates",)
-
-# A combined cluster also scrapes counters that rise steadily, and a series that ends early in the
-# run. Neither alert fires unless a replica lacks samples.
-GRAPHS = ("sum(rate(requests_total[5m]))", "requests:rate5m")
-GRAPHS_FROM_S, GRAPH_TOLERANCE = 330, 0.02
-STEADY_TARGETS = 8
-RANGE_RULES = [
-    dict(record=GRAPHS[1], expr=GRAPHS[0]),
-    dict(
-        alert="LowTraffic",
-        expr=f"{GRAPHS[1]} < {90 * STEADY_TARGETS} and on() run_seconds > {GRAPHS_FROM_S}",
-    ),
-    dict(alert="NoBackup", expr="absent_over_time(backup_done[1d]) and on() run_seconds > 0"),
-]
+FIGURES += ("duplicates", "inhibitions judged", "broken pods judged")
 
 
 class RoutineSchedule(Schedule):
@@ -46,6 +34,7 @@ class RoutineSchedule(Schedule):
         self.count, self.alertmanagers, self.has_one_url = 3, [], False
         self.extensions = "extensions" not in without
         self.has_ranges = self.layout == "combined" and "ranges" not in without
+        self.pods = workload.draw_pods(seed, seconds) if self.has_ranges else {}
         self.renewal_s = self.timers.resend + 2 * self.timers.evaluation
         self.operations = []  # A run adds the changes, whose times depend on the replicas.
 
@@ -59,10 +48,15 @@ class RoutineSchedule(Schedule):
         ]
 
     def draw_changes(self):
-        """Yields changes without end, each kind equally often."""
+        """Yields changes without end, each kind equally often, with the seconds to pause after each.
+        Two of three rollouts with restarts have a pause, in whose second half no restart excuses a
+        page for an inhibited alert.
+        """
         rng = random.Random(f"routine {self.arguments[0]}")
+        pauses = itertools.cycle((2 * self.renewal_s, 0, 2 * self.renewal_s))
         while True:
-            yield from rng.sample(self.changes, len(self.changes))
+            for change in rng.sample(self.changes, len(self.changes)):
+                yield change, 0 if "reload" in change else next(pauses)
 
     def edit_delay(self):
         """Returns for how long an edit counts as made together with the last empty disk. Until the
@@ -106,6 +100,11 @@ class RoutineCase(Case):
             noticed_by = moment
         restarts = [op.start for op in self.schedule.operations if "reload" not in op.kind]
         return is_posted and any(since < restart < noticed_by for restart in restarts)
+
+    def must_begin_inhibited(self):
+        """Returns whether an inhibition makes a page false at group_wait after the alert fires."""
+        due = self.start + self.subject.wait + self.schedule.timers.group_wait
+        return self.is_certain(self.subject.inhibitions, due) and not self.awaits_inhibitor(due)
 
     def check_false_page(self, own, other):
         """A page is false while the alert is pending, has ended or is muted."""
@@ -159,19 +158,6 @@ class RoutineCase(Case):
         return [check(own, other) for check in checks]
 
 
-def compare_graphs(own, other):
-    """Yields a description of each graph of a replica that differs from the other cluster's."""
-    for node, graphs in enumerate(own.graphs):
-        for query, points in graphs.items():
-            wrong = [
-                f"{points.get(moment)} instead of {expected:.0f} at {moment}"
-                for moment, expected in other.graphs[node][query].items()
-                if abs(points.get(moment, 0) - expected) > GRAPH_TOLERANCE * expected
-            ]
-            if wrong or not points:
-                yield f"{query} on replica {node} has {len(wrong)} wrong points: {wrong[:5]}"
-
-
 def judge(schedule, own, other):
     """Judges the side `own` by `other`. Returns a Counter of FIGURES, the verdict and the Case of
     each incident that differs, and a description of each other difference.
@@ -185,14 +171,22 @@ def judge(schedule, own, other):
                 verdicts = case.verdicts(own, other)
                 counts.update(verdicts, incidents=1, paged=bool(case.pages(own)))
                 counts["judged"] += bool(case.check_page(own, other))
+                counts["inhibitions judged"] += case.must_begin_inhibited()
                 cases += [(verdict, case) for verdict in verdicts if verdict in FIGURES]
 
-    # These receivers get the built-in alerts, those of RANGE_RULES, and the fallbacks.
+    # These receivers get the built-in alerts, those of workload.py, and the fallbacks.
     others = [
         f"{name} was sent to {channel} at {notices[0].time} by replica {notices[0].node}"
         for (channel, name), notices in own.notices.items()
         if channel in ("other", "spare") and notices and not other.notices.get((channel, name))
+        if not workload.is_due_at_end(schedule, name, notices[0].time)
     ]
-    graphs = list(compare_graphs(own, other))
+    graphs = list(workload.compare_graphs(own, other))
     counts.update({"other alert": len(others), "wrong graph": len(graphs)})
-    return counts, cases, others + graphs
+
+    pods = []
+    for verdict, description in workload.check_broken_pods(schedule, own, other):
+        counts.update([verdict, "broken pods judged"])
+        if verdict in FAILURES:
+            pods.append(description)
+    return counts, cases, pods + others + graphs

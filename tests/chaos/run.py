@@ -25,6 +25,7 @@ import time
 from pathlib import Path
 
 import routine
+import workload
 from cluster import SetupError, require
 from judge import FAILURES, Side, check_outcomes, describe, judge
 from schedule import KINDS, TIMERS, Operation, Schedule
@@ -173,12 +174,15 @@ def run_routine_seed(opt, seed):
     restarts = sum("reload" not in op.kind for op in schedule.operations)
     lines = [f"seed {seed}: {schedule}, {restarts} restarts, {len(schedule.stalls)} stalls"]
     lines.append("  " + ", ".join(f"{counts[name]} {name}" for name in routine.FIGURES))
+    if schedule.has_ranges:
+        lines += [f"  {name}: {workload.describe_extremes(side)}" for name, side in sides.items()]
     for verdict, case in cases:
         lines += describe(verdict, case, sides)
     lines += [f"  {text}" for text in differences + schedule.crashes]
     print("\n".join(lines), flush=True)
     has_failed = schedule.crashes or any(counts[name] for name in routine.FAILURES)
-    return counts["judged"] > 0 and not has_failed
+    has_judged = counts["judged"] > 0 and (counts["broken pods judged"] > 0 or not schedule.pods)
+    return has_judged and not has_failed
 
 
 def print_table(title, side, results):

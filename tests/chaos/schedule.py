@@ -96,7 +96,7 @@ class Schedule:
     schedule. Each `attempt` has its operations two seconds later.
     """
 
-    has_ranges = False  # See routine.py.
+    has_ranges = False  # Whether the replicas have the targets and rules of workload.py.
 
     def __init__(self, seed, timers, seconds, without, attempt):
         rng = random.Random(f"twin {seed}")
