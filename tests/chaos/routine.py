@@ -128,7 +128,11 @@ class RoutineCase(Case):
     def check_false_resolution(self, own, other):
         """With mute_action, the pager also gets a resolution for an alert that has become muted."""
         for moment in self.changes_to(own, "resolved"):
-            is_firing = self.is_certain([(self.start + self.subject.wait, self.end)], moment)
+            # A flush can find the previous incident's end, and send it after waiting for its turn.
+            since = self.start + self.subject.wait
+            if self.last(own, moment).time < self.start:
+                since += (self.schedule.count - 1) * self.schedule.timers.peer_timeout
+            is_firing = self.is_certain([(since, self.end)], moment)
             if is_firing and not self.is_disturbed(moment - self.tolerance, moment):
                 return "false resolution"
         return None
