@@ -22,8 +22,9 @@ enum { KEY_BYTES = 8, LISTED_TARGET_BYTES = 2 * KEY_BYTES };
 /* Targets with equal labels share their `up` series, and count as one. */
 struct known_target {
     uint64_t key;
-    uint64_t job;    /* The key of its job, or 0 if it may be pushed or federated (S2). */
-    wall_ms seen_at; /* When it was last listed or scraped. */
+    uint64_t job;     /* The key of its job, or 0 if it may be pushed or federated (S2). */
+    wall_ms seen_at;  /* When it was last listed or scraped. */
+    bool was_running; /* The previous process had not ended it. Any other target counts as new. */
 
     /* The results of the current step. */
     bool is_listed;
@@ -56,7 +57,7 @@ static uint64_t job_key(struct str name)
 
 static uint64_t instance_key(struct labels target)
 {
-    return str_hash(labels_get(target, STR("instance")), job_key(labels_get(target, STR("job"))));
+    return str_hash(labels_get(target, STR("instance")), /*seed=*/0);
 }
 
 static bool has_time(const wall_ms *times, size_t count, wall_ms time)
@@ -68,6 +69,11 @@ static bool has_time(const wall_ms *times, size_t count, wall_ms time)
 }
 
 /* ---- Known targets ---- */
+
+static struct labels target_of_up(struct arena *arena, struct labels up)
+{
+    return labels_without(arena, up, (struct str_list){ &metric_name, 1 });
+}
 
 static struct known_target *find_or_add_target(struct restart_staleness *staleness,
                                                struct labels labels)
@@ -118,7 +124,7 @@ void restart_staleness_add_scrapes(struct restart_staleness *staleness, struct l
 
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
-    const struct labels labels = labels_without(&arena, up, (struct str_list){ &metric_name, 1 });
+    const struct labels labels = target_of_up(&arena, up);
     struct known_target *target = find_or_add_target(staleness, labels);
 
     for (size_t i = 0; i < count; i++) {
@@ -300,7 +306,7 @@ struct listed_job {
     bool honors_labels;
     bool relabels_job; /* Its targets may have any `job` label. */
     bool is_discovered;
-    bool awaits_new_target; /* A target without inherited scrapes has not been scraped yet. */
+    bool awaits_new_target; /* A new target has not been scraped yet. */
 };
 
 /* What one step has read from the pools. */
@@ -340,7 +346,7 @@ static void list_target(struct listing *listing, struct listed_job *job,
     known->is_listed = true;
     known->job = job->key;
     known->seen_at = max_i64(known->seen_at, listing->now);
-    if (known->times_count > 0)
+    if (known->was_running)
         return;
 
     /* Targets that keep appearing after the first discovery must not delay the markers. */
@@ -369,8 +375,7 @@ static void list_pool(void *arg, const struct scrape_pool_view *view)
 
     if (!job.is_discovered)
         listing->progress = SCRAPE_DISCOVERING;
-    else if (listing->progress == SCRAPE_SETTLED &&
-             discovered_ms <= 2 * view->config->settings.interval_ms)
+    else if (listing->progress == SCRAPE_SETTLED && discovered_ms <= 2 * view->config->interval_ms)
         listing->progress = SCRAPE_DISCOVERED;
 
     for (size_t i = 0; i < view->active_count; i++)
@@ -397,11 +402,12 @@ static wall_ms time_of_disappearance(const struct listing *listing,
     if (successor_at == NOT_SCRAPED)
         return 0;
 
-    const uint64_t labeled_job = job_key(labels_get(target->labels, STR("job")));
+    /* A label that is not the job's name may have come from discovery, so any job can have it. */
+    const bool fits_any_job =
+        !own_job || own_job->key != job_key(labels_get(target->labels, STR("job")));
     for (size_t i = 0; i < listing->jobs_count; i++) {
         const struct listed_job *job = &listing->jobs[i];
-        const bool could_list =
-            !own_job || job == own_job || job->key == labeled_job || job->relabels_job;
+        const bool could_list = fits_any_job || job == own_job || job->relabels_job;
         const bool may_have_successor = !successor_at && job->awaits_new_target;
         if (could_list && (!job->is_discovered || may_have_successor))
             return 0;
@@ -458,8 +464,13 @@ static void add_stored_scrapes(struct restart_staleness *staleness, struct queri
     set->may_reuse = true;
     while (series_set_next(set, &up, &ignored) && up) {
         columns_reset(&samples);
-        if (series_read(up, querier->mint, querier->maxt, &samples, &ignored))
-            restart_staleness_add_scrapes(staleness, up->labels, samples.t, samples.n);
+        if (!series_read(up, querier->mint, querier->maxt, &samples, &ignored))
+            continue;
+        restart_staleness_add_scrapes(staleness, up->labels, samples.t, samples.n);
+
+        struct known_target *target =
+            find_or_add_target(staleness, target_of_up(querier->arena, up->labels));
+        target->was_running = columns_newest(&samples).is_live;
     }
     columns_deinit(&samples);
 }

@@ -409,9 +409,75 @@ static void target_leaves_the_list_after_the_lookback_period(void **state)
     end(&f);
 }
 
+static void scraping_settles_two_intervals_after_discovery(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    restart(&f);
+    discover(&f, "j", COMPLETE, NULL);
+    assert_int_equal(step(&f, NOW - 1), SCRAPE_DISCOVERING);
+    discover(&f, "k", COMPLETE, NULL);
+    assert_int_equal(step(&f, NOW), SCRAPE_DISCOVERED);
+    assert_int_equal(step(&f, NOW + 2 * INTERVAL_MS), SCRAPE_DISCOVERED);
+    assert_int_equal(step(&f, NOW + 2 * INTERVAL_MS + 1), SCRAPE_SETTLED);
+    end(&f);
+}
+
+/* The restart brings back a label that was removed a minute earlier. */
+static void rolled_back_target_ends_with_first_new_scrape(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    store(&f, UP, LAST, FLOAT);
+    store(&f, UP ",team=x", LAST - 70000, FLOAT);
+    store(&f, UP ",team=x", LAST - 60000, STALE);
+    restart(&f);
+    struct target *target = discover(&f, "j", COMPLETE, TARGET ",team=x");
+    assert_int_equal(marker_after_step(&f, NOW, UP), 0);
+    target->stored_at = NOW + 5000;
+    assert_int_equal(marker_after_step(&f, NOW + 6000, UP), NOW + 5000);
+    end(&f);
+}
+
+static void target_moved_to_other_job_ends_with_first_new_scrape(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "j");
+    store(&f, UP, LAST, FLOAT);
+    restart(&f);
+    discover(&f, "j", COMPLETE, NULL);
+    struct target *target = discover(&f, "k", COMPLETE, "instance=i");
+    assert_int_equal(marker_after_step(&f, NOW, UP), 0);
+    target->stored_at = NOW + 5000;
+    assert_int_equal(marker_after_step(&f, NOW + 6000, UP), NOW + 5000);
+    end(&f);
+}
+
+static void target_with_discovered_job_label_waits_for_all_jobs(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f, "k");
+    store(&f, UP, LAST, FLOAT);
+    f.jobs[0].job_name = STR("other");
+    restart(&f);
+    discover(&f, "k", COMPLETE, NULL);
+    assert_int_equal(marker_after_step(&f, NOW, UP), 0);
+    discover(&f, "other", COMPLETE, NULL);
+    assert_int_equal(marker_after_step(&f, NOW, UP), NOW);
+    end(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(target_with_discovered_job_label_waits_for_all_jobs),
+        cmocka_unit_test(target_moved_to_other_job_ends_with_first_new_scrape),
+        cmocka_unit_test(rolled_back_target_ends_with_first_new_scrape),
+        cmocka_unit_test(scraping_settles_two_intervals_after_discovery),
         cmocka_unit_test(target_leaves_the_list_after_the_lookback_period),
         cmocka_unit_test(gone_target_of_peer_ends_after_its_last_sample),
         cmocka_unit_test(copied_series_ends_with_a_later_scrape),
