@@ -3,7 +3,9 @@
  *
  * A leftover has the rule's name, and its last sample has the time of an earlier evaluation. So do
  * the series of a sibling rule, and those federated from a server with the same rule file. A series
- * is therefore ended only if the rule's expression yields it for that time. */
+ * is therefore ended only if the rule's expression yields it for such a time, or for the last
+ * evaluation before the start. The latter covers a peer that went on recording a series after this
+ * replica had ended its input. */
 #include "rules/rules_int.h"
 
 #include "model/storage/newest.h"
@@ -12,7 +14,7 @@
 enum { TIMES_MAX = 8 };
 
 struct leftovers {
-    struct int_map64 last_at; /* Maps the key of a series to the time of its last sample. */
+    struct int_map64 keys; /* The set of their key_of(). */
     wall_ms times[TIMES_MAX];
     size_t times_count;
 };
@@ -22,9 +24,8 @@ static uint64_t key_of(struct rule_eval *eval, struct labels labels)
     return series_key_of(&eval->scratch, eval->group->spec.seed, labels).a;
 }
 
-static void add_leftover(struct leftovers *leftovers, uint64_t key, wall_ms time)
+static void add_time(struct leftovers *leftovers, wall_ms time)
 {
-    int_map64_put(&leftovers->last_at, key, (uint64_t)time);
     for (size_t i = 0; i < leftovers->times_count; i++)
         if (leftovers->times[i] == time)
             return;
@@ -44,6 +45,10 @@ static void find_leftovers(struct rule_eval *eval, struct querier *querier, stru
     if (!querier_select(querier, &matchers, &hints, &set, &ignored))
         return;
 
+    const int64_t interval_ms = eval->group->spec.interval_ms;
+    const int64_t intervals = (eval->query_ms - eval->env->started_at) / interval_ms + 1;
+    const wall_ms before_start = eval->query_ms - intervals * interval_ms;
+
     struct columns samples = { 0 };
     struct series *series;
     set->may_reuse = true;
@@ -53,13 +58,18 @@ static void find_leftovers(struct rule_eval *eval, struct querier *querier, stru
             continue;
         const struct newest_samples newest = columns_newest(&samples);
         const int64_t age_ms = eval->query_ms - newest.last_at;
-        if (newest.is_live && age_ms > 0 && age_ms % eval->group->spec.interval_ms == 0)
-            add_leftover(out, key_of(eval, series->labels), newest.last_at);
+        if (!newest.is_live || age_ms == 0 || age_ms % interval_ms != 0)
+            continue;
+
+        int_map64_put(&out->keys, key_of(eval, series->labels), 1);
+        add_time(out, newest.last_at);
+        if (newest.last_at > before_start)
+            add_time(out, before_start);
     }
     columns_deinit(&samples);
 }
 
-/* Ends the leftovers whose last sample the rule has produced at `time`. */
+/* Ends the leftovers that the rule yields for `time`. */
 static void end_own_series(struct rule_eval *eval, const struct leftovers *leftovers, wall_ms time)
 {
     const struct append_options options = { .discard_out_of_order = true, .may_be_rejected = true };
@@ -71,7 +81,7 @@ static void end_own_series(struct rule_eval *eval, const struct leftovers *lefto
         storage_appender(eval->env->local_storage, &options, &appender, &ignored)) {
         for (size_t i = 0; i < elements.n; i++) {
             const struct labels labels = rule_recorded_labels(eval, &elements.v[i]);
-            if (int_map64_get(&leftovers->last_at, key_of(eval, labels)) == (uint64_t)time)
+            if (int_map64_get(&leftovers->keys, key_of(eval, labels)))
                 append_sample(appender, &(series_ref){ 0 }, &labels, eval->query_ms, stale_nan());
         }
         (void)!append_commit(appender, &ignored);
@@ -95,5 +105,5 @@ void rule_end_leftovers(struct rule_eval *eval)
     querier_close(querier);
     for (size_t i = 0; i < leftovers.times_count; i++)
         end_own_series(eval, &leftovers, leftovers.times[i]);
-    int_map64_deinit(&leftovers.last_at);
+    int_map64_deinit(&leftovers.keys);
 }
