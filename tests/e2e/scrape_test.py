@@ -654,18 +654,18 @@ def test_scrape_responses_are_accepted_and_reported_as_in_go():
 
 
 def test_replica_marks_series_stale_that_ended_during_downtime():
-    """The series `goes` disappears while two servers are down. After the restart, the one with a
-    --cluster.peer marks it stale. The single server keeps returning it, as Prometheus does."""
+    """The series `goes` disappears while two servers are down. After the restart, the combined one
+    marks it stale. The one without alerting keeps returning it, as Prometheus does."""
     body = [b"stays 1\ngoes 1\n"]
     exporter = Exporter({"metrics": lambda connection: respond(connection, body[0])})
     config = (
         CONFIG % f"- {{job_name: j, static_configs: [{{targets: ['127.0.0.1:{exporter.port}']}}]}}"
     )
-    config += "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n"
+    alerting = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n"
 
-    def start(directory, *peers):
+    def start(directory, sections, *peers):
         return Server(
-            config,
+            config + sections,
             storage=directory,
             cluster=f"127.0.0.1:{free_port()}",
             extra=[f"--storage.tsdb.path={directory}/tsdb", "--cluster.settle-timeout=0s", *peers],
@@ -678,7 +678,7 @@ def test_replica_marks_series_stale_that_ended_during_downtime():
             )["data"]["result"]
         )
 
-    ways = [(scratch(), "--cluster.peer=127.0.0.1:1"), (scratch(),)]
+    ways = [(scratch(), alerting, "--cluster.peer=127.0.0.1:1"), (scratch(), "")]
     for server in [start(*way) for way in ways]:
         wait_for("the first page is stored", lambda: has(server, "goes"), deadline=20)
         server.stop()
@@ -690,5 +690,6 @@ def test_replica_marks_series_stale_that_ended_during_downtime():
             lambda: has(server, "sum_over_time((stays == 2)[1m:500ms]) > 8"),
             deadline=20,
         )
-    assert not has(replica, "goes") and has(replica, "stays")
+    wait_for("the staleness marker", lambda: not has(replica, "goes"), deadline=20)
+    assert has(replica, "stays")
     assert has(single, "goes")  # as in Prometheus

@@ -23,6 +23,7 @@ struct fixture {
     mono_ms now;
     int64_t targets; /* Target count in the last update for "job", or -1 before the first. */
     unsigned reported;
+    bool is_complete; /* Of the last update. */
 };
 
 static void begin(struct fixture *f)
@@ -41,6 +42,7 @@ static void updated(void *arg, struct str consumer, const struct target_set *set
     (void)consumer;
     f->targets = (int64_t)target_set_targets(set);
     f->reported++;
+    f->is_complete = set->is_complete;
     target_set_release(set);
 }
 
@@ -179,9 +181,47 @@ static void frequent_target_changes_increase_discovery_update_delay(void **state
     end(&f);
 }
 
+static void target_set_is_complete_when_all_sources_have_answered(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f);
+    apply(&f, "http_sd_configs: [{url: 'http://a/'}, {url: 'http://b/'}]");
+    report_targets(&f, 3, /*partial=*/false);
+
+    /* No event of the second provider changes a group. */
+    static const struct {
+        bool received, partial, lacks_source, is_complete;
+    } events[] = {
+        { .received = false },
+        { .received = true, .partial = true },
+        { .received = true, .lacks_source = true },
+        { .received = true, .is_complete = true },
+    };
+    struct provider *second = f.m.providers->next;
+    for (size_t i = 0; i < ARRAY_LEN(events); i++) {
+        second->mechanism->received = events[i].received;
+        second->mechanism->partial = events[i].partial;
+        second->mechanism->lacks_source = events[i].lacks_source;
+        manager_provider_updated(&f.m, second, f.now);
+        advance_and_send_updates(&f, SETTLE_MS);
+        assert_int_equal(f.targets, 3);
+        assert_int_equal(f.is_complete, events[i].is_complete);
+    }
+
+    apply(&f, "http_sd_configs: [{url: 'http://a/'}, {url: 'http://silent/'}]");
+    advance_and_send_updates(&f, SETTLE_MS);
+    assert_false(f.is_complete);
+    apply(&f, "static_configs: []");
+    advance_and_send_updates(&f, SETTLE_MS);
+    assert_true(f.is_complete);
+    end(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(target_set_is_complete_when_all_sources_have_answered),
         cmocka_unit_test(reload_keeps_targets_until_new_sd_provider_responds),
         cmocka_unit_test(unchanged_sd_provider_survives_reload),
         cmocka_unit_test(frequent_target_changes_increase_discovery_update_delay),

@@ -276,9 +276,31 @@ static void missing_kubernetes_api_server_uses_in_cluster_config(void **state)
     sd_fixture_end(&fixture);
 }
 
+static void kubernetes_lacks_source_until_all_namespaces_are_listed(void **state)
+{
+    (void)state;
+    struct sd_fixture fixture;
+    sd_fixture_begin(&fixture, &kubernetes_kind,
+                     "{role: service, api_server: 'http://k', namespaces: {names: [m, 'n']}}");
+    sd_fixture_start(&fixture);
+    respond_to_list(&fixture, "/n/services?limit", LIST("5", "", SERVICE("a", "1")));
+    sd_fixture_respond_text(&fixture, sd_fixture_pop_request(&fixture, "/m/services?limit"), 403,
+                            "");
+    assert_string_equal(sd_fixture_targets(&fixture), TARGET("a"));
+    assert_true(fixture.mechanism->lacks_source);
+
+    sd_fixture_wake(&fixture);
+    fixture.mechanism->received = false;
+    respond_to_list(&fixture, "/m/services?limit", LIST("5", "", ""));
+    assert_true(fixture.mechanism->received);
+    assert_false(fixture.mechanism->lacks_source);
+    sd_fixture_end(&fixture);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(kubernetes_lacks_source_until_all_namespaces_are_listed),
         cmocka_unit_test(kubernetes_paginated_list_is_published_when_complete),
         cmocka_unit_test(kubernetes_objects_over_the_limit_are_counted),
         cmocka_unit_test(kubernetes_watch_resumes_from_last_version),

@@ -65,9 +65,29 @@ static void file_sd_keeps_targets_of_invalid_but_not_removed_file(void **state)
     sd_fixture_end(&fixture);
 }
 
+static void file_sd_lacks_source_while_a_file_is_absent_or_invalid(void **state)
+{
+    (void)state;
+    struct sd_fixture fixture;
+    sd_fixture_begin(&fixture, &file_kind, "{files: [/t/*.json, /t/x.yml]}");
+    memfs_put(fixture.files, STR("/t/x.yml"), STR("- targets: [d:4]"));
+    sd_fixture_start(&fixture);
+    assert_true(fixture.mechanism->lacks_source);
+
+    memfs_put(fixture.files, STR("/t/a.json"), STR("[{"));
+    sd_fixture_wake(&fixture);
+    assert_true(fixture.mechanism->lacks_source);
+
+    memfs_put(fixture.files, STR("/t/a.json"), STR("[]"));
+    sd_fixture_wake(&fixture);
+    assert_false(fixture.mechanism->lacks_source);
+    sd_fixture_end(&fixture);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(file_sd_lacks_source_while_a_file_is_absent_or_invalid),
         cmocka_unit_test(file_sd_rereads_files_when_directory_changes),
         cmocka_unit_test(file_sd_keeps_targets_of_invalid_but_not_removed_file),
     };
