@@ -479,14 +479,22 @@ static bool has_covering_peer(const struct copy_plan *plan)
     return false;
 }
 
+static bool has_recent_progress(const struct copy_status *status, mono_ms now)
+{
+    return now.ms - status->progress_at.ms < RULES_STALL_MS;
+}
+
 /* Decides which history the rules wait for (C4). The gap of an ordinary restart is not history. */
-static void update_awaited_history(struct copy_plan *plan, const struct intervals *available)
+static void update_awaited_history(struct copy_plan *plan, mono_ms now,
+                                   const struct intervals *available)
 {
     const wall_ms end = plan->start.at - (started_empty(plan) ? 0 : BEFORE_START_MS) - 1;
     struct intervals history = { 0 };
     add_within(&history, available, (struct interval){ 0, end });
 
-    const bool waits = history.n > 0 && has_covering_peer(plan);
+    /* No rule is skipped for such a retry. Copying results for it would count as progress. */
+    const bool is_stalled_retry = plan->is_retry && !has_recent_progress(&plan->status, now);
+    const bool waits = history.n > 0 && has_covering_peer(plan) && !is_stalled_retry;
     plan->status.covered_rules = waits ? plan->rules : 0;
     plan->status.history_until = waits ? history.v[history.n - 1].maxt : INT64_MIN;
     intervals_deinit(&history);
@@ -531,7 +539,7 @@ void copy_plan_update(struct copy_plan *plan, mono_ms now)
     struct copy_status *status = &plan->status;
     struct outlook outlook = outlook_of(plan);
     status->recent = next_recent(plan, now, outlook.rules_should_wait);
-    update_awaited_history(plan, &outlook.available);
+    update_awaited_history(plan, now, &outlook.available);
     add_skipped_results(plan, now);
     outlook_deinit(&outlook);
 
@@ -569,8 +577,8 @@ enum copy_recent copy_status_recent(const struct copy_status *status, mono_ms no
 
 wall_ms copy_status_awaited_history(const struct copy_status *status, mono_ms now, uint64_t rules)
 {
-    const bool progresses = now.ms - status->progress_at.ms < RULES_STALL_MS;
-    return progresses && rules == status->covered_rules ? status->history_until : INT64_MIN;
+    const bool waits = has_recent_progress(status, now) && rules == status->covered_rules;
+    return waits ? status->history_until : INT64_MIN;
 }
 
 bool copy_status_delays_readiness(const struct copy_status *status, mono_ms now)
