@@ -448,17 +448,37 @@ static bool is_misconfigured(const struct copy_plan *plan, mono_ms now)
            !has_peer_of_kind(plan, COPY_PEER_REPLICA);
 }
 
+/* Returns how long the rules may wait without letting an alert expire in Alertmanager. The last
+ * evaluation can be one interval before the stop, and the last send one resend delay before that.
+ * The next evaluation can be one interval after the wait. */
+static int64_t rules_wait_ms(const struct copy_start *start)
+{
+    if (!start->is_without_alerting)
+        return RULES_WAIT_MS_MAX;
+
+    const int64_t lifetime_ms = 4 * max_i64(start->resend_ms, start->evaluation_interval_ms);
+    const int64_t downtime_ms =
+        start->newest_sample > 0 ? max_i64(start->at - start->newest_sample, 0) : 0;
+    const int64_t spare_ms =
+        lifetime_ms - start->resend_ms - 2 * start->evaluation_interval_ms - downtime_ms;
+    const bool have_expired = downtime_ms >= lifetime_ms;
+    return spare_ms >= RULES_WAIT_MS_MAX || have_expired ? RULES_WAIT_MS_MAX : 0;
+}
+
 /* Decides whether all rules wait. When they stop, the evaluations that they have skipped become a
  * missing period. */
 static enum copy_recent next_recent(struct copy_plan *plan, mono_ms now, bool should_wait)
 {
     const enum copy_recent before = plan->status.recent;
-    const mono_ms deadline = plan->status.rules_deadline;
+    const mono_ms deadline = mono_add(plan->start.mono, rules_wait_ms(&plan->start));
     const bool may_begin = before == COPY_RECENT_UNKNOWN && elapsed_ms(plan, now) < LATE_MEMBERS_MS;
     if (before != COPY_RECENT_AWAITED && !may_begin)
         return before;
-    if (mono_before(now, deadline) && (should_wait || is_finding_peers(plan, now)))
+    if (mono_before(now, deadline) && (should_wait || is_finding_peers(plan, now))) {
+        const mono_ms answer_deadline = mono_add(plan->start.mono, FIRST_ANSWER_MS);
+        plan->status.rules_deadline = should_wait ? deadline : answer_deadline;
         return COPY_RECENT_AWAITED;
+    }
     if (intervals_overlap(&plan->missing, plan->start.at, plan->scraped_at))
         return COPY_RECENT_UNKNOWN;
 
@@ -614,22 +634,6 @@ void copy_plan_check(const struct copy_plan *plan, mono_ms now)
 
 /* ---- Life cycle ---- */
 
-/* Returns how long the rules may wait without letting an alert expire in Alertmanager. The last
- * evaluation can be one interval before the stop, and the last send one resend delay before that.
- * The next evaluation can be one interval after the wait. */
-static int64_t rules_wait_ms(const struct copy_start *start)
-{
-    if (!start->is_without_alerting)
-        return RULES_WAIT_MS_MAX;
-
-    const int64_t lifetime_ms = 4 * max_i64(start->resend_ms, start->evaluation_interval_ms);
-    const int64_t downtime_ms =
-        start->newest_sample > 0 ? max_i64(start->at - start->newest_sample, 0) : 0;
-    const int64_t spare_ms =
-        lifetime_ms - start->resend_ms - 2 * start->evaluation_interval_ms - downtime_ms;
-    return spare_ms >= RULES_WAIT_MS_MAX ? RULES_WAIT_MS_MAX : 0;
-}
-
 void copy_plan_init(struct copy_plan *plan, const struct copy_start *start, struct str saved)
 {
     const wall_ms scraped_at = start->at + min_i64(start->first_scrapes_ms, AFTER_START_MS_MAX);
@@ -638,8 +642,7 @@ void copy_plan_init(struct copy_plan *plan, const struct copy_start *start, stru
         .deferred = { start->at - BEFORE_START_MS, scraped_at },
         .scraped_at = scraped_at,
         .retry_ms = RETRY_MS_MIN,
-        .status = { .rules_deadline = mono_add(start->mono, rules_wait_ms(start)),
-                    .progress_at = start->mono,
+        .status = { .progress_at = start->mono,
                     .history_until = INT64_MIN,
                     .failing_since = MONO_NEVER },
     };
