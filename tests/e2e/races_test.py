@@ -167,8 +167,9 @@ class Fixture(HttpHandler):
 def cluster(directory, flags):
     fixture = HttpServer(Fixture)
     web = [free_port() for _ in range(3)]
-    gossip = [f"127.0.0.1:{free_port()}" for _ in range(3)]
-    return [
+    gossip = [f"127.0.0.{i + 1}:{free_port()}" for i in range(3)]
+    grpc_port = free_port()
+    replicas = [
         Server(
             CONFIG.format(
                 index=i, directory=directory, fixture=fixture.port, next=web[(i + 1) % 3]
@@ -177,13 +178,17 @@ def cluster(directory, flags):
             cluster=gossip[i],
             extra=[
                 f"--storage.tsdb.path={scratch()}",
-                f"--grpc-address=127.0.0.1:{free_port()}",
+                f"--grpc-address=127.0.0.{i + 1}:{grpc_port}",
                 *[f"--cluster.peer={peer}" for peer in gossip],
                 *flags,
             ],
+            wait=False,
         )
         for i in range(3)
     ]
+    for replica in replicas:
+        replica.wait_ready(120)
+    return replicas
 
 
 def one_turn(replicas, n):

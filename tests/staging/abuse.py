@@ -23,7 +23,7 @@ class SlowClient(contextlib.ExitStack):
         self.address = address
         self.connections = []
 
-    def send(self, port, data):
+    def send(self, port, data, host="127.0.0.1"):
         """Sends `data` on a new connection with a small receive buffer, and leaves it open. Errors
         are ignored, because the server may reject the client.
         """
@@ -34,7 +34,7 @@ class SlowClient(contextlib.ExitStack):
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
             connection.settimeout(0.5)
             connection.bind((self.address, 0))
-            connection.connect(("127.0.0.1", port))
+            connection.connect((host, port))
             connection.sendall(data)
             connection.setblocking(False)
             self.connections.append(connection)
@@ -72,7 +72,8 @@ def flood_without_credentials(deployment, rng):
     for port, data in rng.sample(floods, len(floods)):
         with SlowClient(deployment, "127.0.0.2") as client:
             for replica in deployment.replicas * 60:
-                client.send(getattr(replica, port), data)
+                host = "127.0.0.1" if port == "port" else replica.peer_host
+                client.send(getattr(replica, port), data, host)
             client.read(seconds=8)
 
 

@@ -89,7 +89,10 @@ class Deployment:
         self.targets = targets.Targets(self)
         self.metrics = Metrics(self)
         names = ["tocsin-b"] if mode == "valgrind" else ["tocsin-b", "tocsin-a", "tocsin-c"]
-        self.replicas = [Replica(self, name) for name in names]
+        grpc_port = free_port()
+        self.replicas = [
+            Replica(self, name, f"127.0.1.{n}", grpc_port) for n, name in enumerate(names, 1)
+        ]
 
     def random(self, name):
         return random.Random(f"{self.seed} {name}")
@@ -128,6 +131,8 @@ class Deployment:
 
     def command(self, replica):
         """Returns the command line and the environment of a replica."""
+        # With an empty disk, the first replica would wait for the peers that start after it.
+        started = [peer for peer in self.replicas if peer.process]
         argv = [
             TOCSIN,
             *FLAGS,
@@ -137,9 +142,9 @@ class Deployment:
             f"--cluster.secret-key-file={self.directory}/gossip.key",
             f"--storage.path={replica.data}/alerts",
             f"--web.listen-address=127.0.0.1:{replica.port}",
-            f"--cluster.listen-address=127.0.0.1:{replica.gossip_port}",
+            f"--cluster.listen-address={replica.peer_host}:{replica.gossip_port}",
             f"--cluster.peer-name={replica.name}",
-            *(f"--cluster.peer=127.0.0.1:{peer.gossip_port}" for peer in self.replicas),
+            *(f"--cluster.peer={peer.peer_host}:{peer.gossip_port}" for peer in started),
         ]
         if self.has_metrics:
             argv += [
@@ -148,7 +153,7 @@ class Deployment:
                 f"--storage.tsdb.path={replica.data}/tsdb",
                 f"--objstore.config={self.metrics.bucket.config}",
                 f"--ruler.path={replica.data}/rules",
-                f"--grpc-address=127.0.0.1:{replica.grpc_port}",
+                f"--grpc-address={replica.peer_host}:{replica.grpc_port}",
             ]
         if self.mode != "pod":
             argv += RETENTION_FLAGS

@@ -34,13 +34,14 @@ def is_running(pid):
 
 
 class Replica:
-    def __init__(self, deployment, name):
+    def __init__(self, deployment, name, peer_host, grpc_port):
         self.deployment = deployment
         self.judge = deployment.judge
         self.name = name
         self.port = free_port()
         self.gossip_port = free_port()
-        self.grpc_port = free_port()
+        self.peer_host = peer_host  # For gossip and gRPC, whose port is the same on all replicas.
+        self.grpc_port = grpc_port
         self.data = f"{deployment.directory}/{name}"
         self.process = None
         self.pod = Pod(self.data, deployment.cleanup) if deployment.mode == "pod" else None

@@ -178,8 +178,8 @@ static void record_failure(struct copy_plan *plan, const struct copy_peer *peer,
     err_wrap(&plan->status.failure, "copy from %.*s", STR_ARG(buf_view(&peer->address)));
 }
 
-bool copy_plan_peer_answered(struct copy_plan *plan, mono_ms now, struct copy_peer *peer,
-                             const struct copy_state *own, wall_ms requested_at, struct err *err)
+void copy_plan_peer_answered(struct copy_plan *plan, mono_ms now, struct copy_peer *peer,
+                             const struct copy_state *own, wall_ms requested_at)
 {
     const struct copy_state *state = &peer->state;
     peer->is_reachable = true;
@@ -189,27 +189,31 @@ bool copy_plan_peer_answered(struct copy_plan *plan, mono_ms now, struct copy_pe
     /* Earlier versions send only the hash of the shard. */
     const bool is_other_shard =
         state->shard != own->shard && state->shard_number != own->shard_number;
-    if (is_other_shard || state->process == own->process) {
+    const bool is_self = state->process == own->process;
+    if (is_other_shard || (is_self && plan->start.is_without_alerting)) {
         peer->kind = COPY_PEER_UNRELATED;
-        return true;
+        return;
     }
 
+    /* Gossip names only other members, but their gRPC port is assumed to equal the local one. */
+    struct err err = { 0 };
     if (state->shard != own->shard || state->replica == own->replica) {
-        struct err mismatch = { 0 };
-        err_set(&mismatch, ERR_INVALID,
-                "the external labels must differ in the replica label, and only in that");
+        err_set(&err, ERR_INVALID, "%s",
+                is_self ? "replicas need different addresses and the same gRPC port"
+                        : "the external labels must differ in the replica label, and only in that");
         peer->kind = COPY_PEER_UNSUITABLE;
         if (!has_peer_of_kind(plan, COPY_PEER_REPLICA))
-            record_failure(plan, peer, &mismatch);
-        return true;
+            record_failure(plan, peer, &err);
+        return;
     }
 
     /* Shifted samples would make counters jump. */
     peer->kind = COPY_PEER_REPLICA;
     if (state->now < requested_at - CLOCK_TOLERANCE_MS ||
-        state->now > own->now + CLOCK_TOLERANCE_MS)
-        return err_set(err, ERR_INVALID, "the clocks differ by more than five seconds");
-    return true;
+        state->now > own->now + CLOCK_TOLERANCE_MS) {
+        err_set(&err, ERR_INVALID, "the clocks differ by more than five seconds");
+        copy_plan_peer_failed(plan, now, peer, &err);
+    }
 }
 
 void copy_plan_peer_failed(struct copy_plan *plan, mono_ms now, struct copy_peer *peer,
@@ -305,8 +309,8 @@ struct copy_peer *copy_plan_next(struct copy_plan *plan, mono_ms now, struct int
 bool copy_plan_accept_message(struct copy_plan *plan, mono_ms now, struct copy_shortage shortage,
                               struct err *err)
 {
-    if (plan->source->kind != COPY_PEER_REPLICA)
-        return err_set(err, ERR_INVALID, "the peer is no longer a replica of this server");
+    if (!is_reachable_replica(plan->source))
+        return err_set(err, ERR_INVALID, "the identity or the clock of the peer has changed");
     if (shortage.retention)
         return err_set(err, ERR_LIMIT, "the samples exceed the size limit of the retention");
     if (shortage.disk)

@@ -51,8 +51,8 @@ struct copy_state {
 enum copy_peer_kind {
     COPY_PEER_UNKNOWN, /* It has never responded. */
     COPY_PEER_REPLICA,
-    COPY_PEER_UNRELATED,  /* It is this server, or belongs to another shard. */
-    COPY_PEER_UNSUITABLE, /* Its external labels do not fit, or it does not serve copies. */
+    COPY_PEER_UNRELATED,  /* It belongs to another shard, or this server has named itself. */
+    COPY_PEER_UNSUITABLE, /* Its labels or its port do not fit, or it does not serve copies. */
 };
 
 struct copy_peer {
@@ -142,11 +142,10 @@ void copy_plan_deinit(struct copy_plan *plan);
 void copy_plan_set_members(struct copy_plan *plan, mono_ms now, struct str_list addresses);
 
 /* Classifies a peer whose `state` has just been replaced by the response to a request from
- * requested_at. `own` is the current state of this server. Fails with ERR_INVALID if the peer is a
- * replica whose clock is wrong, and the caller then treats the request as failed. */
-MUST_CHECK bool copy_plan_peer_answered(struct copy_plan *plan, mono_ms now, struct copy_peer *peer,
-                                        const struct copy_state *own, wall_ms requested_at,
-                                        struct err *err);
+ * requested_at. `own` is the current state of this server. A replica whose clock is wrong counts as
+ * unreachable. */
+void copy_plan_peer_answered(struct copy_plan *plan, mono_ms now, struct copy_peer *peer,
+                             const struct copy_state *own, wall_ms requested_at);
 
 /* Records that a probe has failed. */
 void copy_plan_peer_failed(struct copy_plan *plan, mono_ms now, struct copy_peer *peer,
@@ -165,7 +164,7 @@ struct copy_shortage {
 };
 
 /* Records the progress of the window. Fails with ERR_LIMIT if there is a shortage, and with
- * ERR_INVALID if the peer is no longer a replica. */
+ * ERR_INVALID if the peer is no longer a reachable replica. */
 MUST_CHECK bool copy_plan_accept_message(struct copy_plan *plan, mono_ms now,
                                          struct copy_shortage shortage, struct err *err);
 

@@ -286,13 +286,13 @@ static bool receive_state(struct sample_copy *copy, struct copy_peer *peer, stru
         return false;
 
     const enum copy_peer_kind before = peer->kind;
-    const bool ok =
-        copy_plan_peer_answered(&copy->plan, clock_mono(), peer, &own, requested_at, err);
-    if (peer->kind == COPY_PEER_UNSUITABLE && before != peer->kind)
+    copy_plan_peer_answered(&copy->plan, clock_mono(), peer, &own, requested_at);
+    if (peer->kind == COPY_PEER_UNSUITABLE && before != peer->kind &&
+        peer->state.process != own.process)
         log_warn("Not copying samples from a peer; its external labels must differ in the replica "
                  "label, and only in that",
                  LOG_STR("peer", buf_view(&peer->address)));
-    return ok;
+    return true;
 }
 
 static void finish_probe(struct sample_copy *copy, struct copy_peer *peer,
