@@ -525,14 +525,15 @@ static void update_awaited_history(struct copy_plan *plan, mono_ms now,
 }
 
 /* Adds the evaluations that were skipped for their history to the missing periods. */
-static void add_skipped_results(struct copy_plan *plan, mono_ms now)
+static void add_skipped_results(struct copy_plan *plan, mono_ms now, bool all_rules_waited)
 {
     const wall_ms wall = plan->start.at + elapsed_ms(plan, now);
     const bool skips =
         plan->status.covered_rules != 0 && plan->status.recent != COPY_RECENT_AWAITED;
     if (plan->skipped_since == 0) {
+        const wall_ms unrecorded = plan->deferred.maxt + 1;
         if (skips)
-            plan->skipped_since = plan->deferred.maxt + 1;
+            plan->skipped_since = all_rules_waited ? unrecorded : max_i64(unrecorded, wall);
         return;
     }
     if (skips && wall - plan->skipped_since < RESULTS_INTERVAL_MS)
@@ -562,9 +563,10 @@ void copy_plan_update(struct copy_plan *plan, mono_ms now)
 {
     struct copy_status *status = &plan->status;
     struct outlook outlook = outlook_of(plan);
+    const bool all_rules_waited = status->recent == COPY_RECENT_AWAITED;
     status->recent = next_recent(plan, now, outlook.rules_should_wait);
     update_awaited_history(plan, now, &outlook.available);
-    add_skipped_results(plan, now);
+    add_skipped_results(plan, now, all_rules_waited);
     outlook_deinit(&outlook);
 
     /* Those decisions may have added missing periods. */

@@ -418,12 +418,14 @@ static void add_result_names(void *names, const struct rule_view *rule)
 static void copy_series(struct sample_copy *copy, struct copy_peer *peer, struct interval window,
                         const struct int_map *names)
 {
+    /* The results of a skipped rule before the window were copied too, so they end no series. */
+    const wall_ms own_since = names ? window.mint : copy->plan.start.at;
     const wall_ms now = clock_wall_ms();
     const struct copy_receiver_options options = {
         .window = window,
         .gaps = { .context_ms = copy->context_ms,
                   .interval_ms = copy->shortest_interval_ms,
-                  .started_at = copy->plan.start.at,
+                  .started_at = own_since,
                   .now = now },
         .local = tsdb_storage(copy->options.db),
         .names = names,
