@@ -130,13 +130,9 @@ static bool encode_missing(const struct copy_gap_options *options, const struct 
         return true;
 
     const struct points peer = points_of_samples(out->arena, samples);
-    bool follows_omission = false;
     samples->n = 0;
     for (size_t i = 0; i < peer.n; i++) {
-        if (follows_omission)
-            raw_clear_reset_hint(&samples->v[i], out->arena);
-        follows_omission = !fills_gap(options, local, &peer, i);
-        if (!follows_omission)
+        if (fills_gap(options, local, &peer, i))
             samples->v[samples->n++] = samples->v[i];
     }
 
