@@ -222,6 +222,9 @@ static void failed_write_completes_all_waiting_requests(void **state)
                    "at 0 ms: request succeeds with a warning\n"
                    "at 0 ms: request succeeds\n");
     assert_true(disk_alert_is_due());
+
+    /* The history must stop writing too, because another server may take the directory now. */
+    assert_int_equal(alert_engine_directory_epoch(fixture->engine), 0);
 }
 
 /* Alerts have filled the failure buffer, which must not keep silences out of the reserve. */

@@ -127,6 +127,15 @@ static void lost_peers_are_reported_for_15_minutes(void **state)
     copy_plan_deinit(&plan);
 }
 
+static void member_that_is_listed_again_is_one_peer(void **state)
+{
+    (void)state;
+    struct copy_plan plan = plan_at(START);
+    copy_plan_set_members(&plan, (mono_ms){ 0 }, (struct str_list){ hosts, 2 });
+    assert_int_equal(plan.peers_count, 2);
+    copy_plan_deinit(&plan);
+}
+
 static bool lacks(const struct copy_peer *peer, wall_ms t)
 {
     return t < peer->state.oldest || intervals_overlap(&peer->state.missing, t, t);
@@ -169,6 +178,7 @@ int main(void)
         cmocka_unit_test(rules_do_not_wait_for_a_waiting_peer),
         cmocka_unit_test(window_that_fails_everywhere_does_not_block_older_ones),
         cmocka_unit_test(lost_peers_are_reported_for_15_minutes),
+        cmocka_unit_test(member_that_is_listed_again_is_one_peer),
         cmocka_unit_test(only_what_all_peers_lack_stays_missing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -25,6 +25,7 @@ struct fixture {
     struct memfs *disk;
     struct tsdb *peer, *local;
     struct rng rng;
+    wall_ms started_at;
     struct copy_receiver *receiver;
     size_t sent_bytes, corrupt_byte; /* The byte with this offset is changed in transit. */
 };
@@ -39,7 +40,7 @@ static struct tsdb *open_tsdb(struct fixture *f, const char *dir)
 
 static void begin(struct fixture *f)
 {
-    *f = (struct fixture){ .disk = memfs_new(), .corrupt_byte = SIZE_MAX };
+    *f = (struct fixture){ .disk = memfs_new(), .started_at = END, .corrupt_byte = SIZE_MAX };
     f->peer = open_tsdb(f, "peer");
     f->local = open_tsdb(f, "local");
     rng_seed(&f->rng, 1);
@@ -84,7 +85,7 @@ static int64_t copy(struct fixture *f, int64_t mint, int64_t maxt)
         .window = { mint, maxt },
         .gaps = { .context_ms = 300 * SECOND,
                   .interval_ms = 10 * SECOND,
-                  .started_at = END,
+                  .started_at = f->started_at,
                   .now = END },
         .local = tsdb_storage(f->local),
         .fs = memfs_fs(f->disk),
@@ -190,6 +191,19 @@ static void first_scrape_of_a_series_is_not_doubled(void **state)
     end(&f);
 }
 
+static void series_that_ended_after_the_start_is_not_revived(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f);
+    f.started_at = 300 * SECOND;
+    scrape(f.peer, 5 * SECOND, 500 * SECOND, 10 * SECOND, 0);
+    scrape(f.local, f.started_at, 350 * SECOND, 10 * SECOND, 0);
+    assert_int_equal(copy(&f, f.started_at, END), 0);
+    assert_int_equal(copy(&f, 0, END), 30);
+    end(&f);
+}
+
 static void any_changed_byte_fails_and_leaves_no_block(void **state)
 {
     (void)state;
@@ -210,6 +224,7 @@ int main(void)
         cmocka_unit_test(period_with_another_interval_is_not_doubled),
         cmocka_unit_test(slow_local_scrape_causes_no_counter_reset),
         cmocka_unit_test(first_scrape_of_a_series_is_not_doubled),
+        cmocka_unit_test(series_that_ended_after_the_start_is_not_revived),
         cmocka_unit_test(any_changed_byte_fails_and_leaves_no_block),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
