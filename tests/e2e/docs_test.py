@@ -375,9 +375,17 @@ def test_documented_metrics_are_exposed():
             f"--objstore.config={{type: FILESYSTEM, config: {{directory: {scratch()}}}}}",
         ],
     )
-    exposed = set(
-        re.findall(r"^# TYPE (\w+)", call(server.port, "GET", "/metrics").body.decode(), re.M)
+    with_named_peer = Server(
+        "global: {external_labels: {server: a}}\n",
+        extra=[
+            "--query.replica-label=server",
+            f"--grpc-address=127.0.0.1:{free_port()}",
+            f"--storage.tsdb.path={scratch()}",
+            "--storage.tsdb.peer=127.0.0.1:1",
+        ],
     )
+    text = "".join(call(s.port, "GET", "/metrics").body.decode() for s in (server, with_named_peer))
+    exposed = set(re.findall(r"^# TYPE (\w+)", text, re.M))
     named = {
         m
         for path in pages()
