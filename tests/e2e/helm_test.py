@@ -37,7 +37,10 @@ MIXIN = os.path.join(ROOT, "deploy", "mixin")
 SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 SHAPES = {
     "default": [],
-    "single": ["--set", "replicas=1,externalURL=https://ops.example.com/alerts"],
+    "single": [
+        "--set=replicas=1,externalURL=https://ops.example.com/alerts",
+        "--set=ingress.enabled=true,ingress.hosts[0].host=ops.example.com",
+    ],
 }
 for _name in ("alerts", "bucket", "sharded-bucket", "sharded-remote-write"):
     SHAPES[_name] = ["-f", os.path.join(ROOT, "deploy", "helm", "shapes", _name + ".yaml")]
@@ -77,6 +80,10 @@ def rendered(shape, *more):
 
 def all_documents(*arguments):
     return [d for d in yaml.safe_load_all(helm("template", "t", CHART, *arguments)) if d]
+
+
+def set_json(values):
+    return [f"--set-json={key}={json.dumps(value)}" for key, value in values.items()]
 
 
 def is_upgrade_hook(document):
@@ -147,7 +154,7 @@ def test_helm_completes_the_configuration_and_keeps_user_settings():
         "server": {"jobs": {"cadvisor": {"enabled": False}, "pods": {"sample_limit": 5000000}}},
         "storage": {"size": "100Gi"},
     }
-    documents = rendered("default", *(f"--set-json={k}={json.dumps(v)}" for k, v in values.items()))
+    documents = rendered("default", *set_json(values))
     config = config_of(documents)
 
     assert config["route"]["receiver"] == "first"
@@ -166,6 +173,7 @@ def test_helm_completes_the_configuration_and_keeps_user_settings():
     "values, named",
     [
         ("replica=2", "replica"),
+        ("ingress.enabled=true", "ingress.hosts"),
         ("shards=0", "shards"),
         ("externalURL=example.com", "externalURL"),
         ("server.retentionSize=banana", "retentionSize"),
@@ -189,7 +197,9 @@ def dry_run_in_cluster(objects, *arguments):
     """Runs helm install against a read-only API server that has `objects`, a dictionary by path."""
     responses = {"/version": {"major": "1", "minor": "34", "gitVersion": "v1.34.0"}, **objects}
     groups = []
-    for version, kind in {(d["apiVersion"], d["kind"]) for d in rendered("default")}:
+    for version, kind in {
+        (d["apiVersion"], d["kind"]) for d in rendered("default") + rendered("single")
+    }:
         group = version.rpartition("/")[0]
         path = f"/apis/{version}" if group else "/api/v1"
         if group and path not in responses:
@@ -363,42 +373,176 @@ def token_with_role(role):
     return {"name": "grafana", "sha256": "0" * 64, "roles": [role]}
 
 
-def rule_file(expression):
-    return json.dumps({"groups": [{"name": "g", "rules": [{"alert": "A", "expr": expression}]}]})
+def rule_file(expression, **group):
+    rules = [{"alert": "A", "expr": expression}]
+    return json.dumps({"groups": [{"name": "g", **group, "rules": rules}]})
+
+
+def slack_config(**fields):
+    return {"receivers": [{"name": "r", "slack_configs": [{"api_url": "http://a/", **fields}]}]}
+
+
+def with_url_variable(**source):
+    return {
+        "config": slack_config(api_url="${URL}"),
+        "extraArgs": ["--log.level=debug", "--config.expand-env"],
+        "extraEnv": [{"name": "URL", **source}],
+    }
+
+
+def run_upgrade_hook(values):
+    """Runs the hook's commands on its own files, as if the user's secrets and volumes were absent.
+    Returns whether all succeeded, and their output."""
+    hook = [d for d in all_documents(*set_json(values)) if is_upgrade_hook(d)]
+    pod, directory = only(hook, "Job")["spec"]["template"]["spec"], scratch()
+    pod["volumes"] = [v for v in pod["volumes"] if "secret" in v and "optional" not in v["secret"]]
+    for path, text in mounted_files(hook, pod).items():
+        os.makedirs(os.path.dirname(directory + path), exist_ok=True)
+        with open(directory + path, "w", encoding="utf-8") as f:
+            f.write(text)
+
+    results = []
+    for container in pod["containers"]:
+        program, *arguments = container["command"]
+        program = {"/usr/bin/tocsin": TOCSIN, "/usr/bin/tocsinctl": TOCSINCTL}[program]
+        arguments = [re.sub("(^|(?<==))/", directory + "/", argument) for argument in arguments]
+        env = {e["name"]: e["value"] for e in container.get("env", []) if "value" in e}
+        results.append(run([program, *arguments], env=env))
+    return not any(r.returncode for r in results), "".join(r.stdout + r.stderr for r in results)
 
 
 @pytest.mark.parametrize(
-    "values, error",
+    "values, named",
     [
-        ({"files": {"rules-a.yml": rule_file("up == 0"), "slack.tmpl": "{{"}}, None),
         ({"files": {"rules-a.yml": rule_file("sum(up")}}, "rules-a.yml"),
         ({"files": {"rules-a.yml": rule_file("limitk(1, up)")}}, "limitk"),
+        ({"config": {"rule_files": ["misspelled.yml"]}}, "misspelled.yml"),
+        ({"config": {"scrape_configs": [{"job_name": "j", "scrape_timeout": "1m"}]}}, "timeout"),
+        ({"config": {"route": {"receiver": "misspelled"}}}, "misspelled"),
+        ({"config": {"templates": ["*.tmpl"]}, "files": {"a.tmpl": "{{"}}, "a.tmpl"),
+        ({"config": slack_config(text='{{ template "misspelled" . }}')}, "misspelled"),
+        ({"files": {"extensions.yml": "heartbeats: [{nme: a}]"}}, "nme"),
+        ({"files": {"extensions.yml": "heartbeats: ["}}, "extensions.yml"),
+        ({"webConfig": {"access_control": {"tokens": [token_with_role("silences")]}}}, "silences"),
+        ({"ruler": {"files": {"global.yml": rule_file("sum(up")}}}, "global.yml"),
+        ({"bucket": {"config": {"type": "S4"}}}, "S4"),
+        (with_url_variable(value="no URL"), "api_url"),
+    ],
+)
+def test_helm_upgrade_hook_rejects_invalid_files(values, named):
+    succeeded, output = run_upgrade_hook(values)
+    assert not succeeded and named in output, output
+
+
+@pytest.mark.parametrize(
+    "values, named",
+    [
+        ({"server": {"enabled": False}}, ["notifies-nobody"]),
+        ({"files": {"unused.tmpl": "{{", "extensions.yml": "# Nothing yet."}}, []),
+        ({"files": {"extensions.yml": "receivers: [{name: default}]"}}, []),
+        ({"webConfig": {"access_control": {"tokens": [token_with_role("read")]}}}, []),
         (
             {
                 "files": {"rules-a.yml": rule_file("limitk(1, up)")},
-                "extraArgs": ["--enable-feature=exemplar-storage,promql-experimental-functions"],
+                "extraArgs": ["--enable-feature", "exemplar-storage,promql-experimental-functions"],
             },
-            None,
+            [],
         ),
-        ({"webConfig": {"access_control": {"tokens": [token_with_role("read")]}}}, None),
-        ({"webConfig": {"access_control": {"tokens": [token_with_role("silences")]}}}, "silences"),
+        (
+            {
+                "shards": 2,
+                "ruler": {"files": {"a.yml": rule_file("up", partial_response_strategy="warn")}},
+                "bucket": {"config": {"type": "GCS", "config": {"bucket": "samples"}}},
+            },
+            [],
+        ),
+        ({"bucket": {"config": {"type": "GCS", "config": {"bucket": "$(BUCKET)"}}}}, []),
+        (with_url_variable(value="http://a/"), []),
+        (with_url_variable(valueFrom={"secretKeyRef": {"name": "s", "key": "k"}}), ["URL"]),
+        (
+            {
+                "config": {
+                    "rule_files": ["/mnt/team/rules.yml"],
+                    "templates": ["/mnt/team/slack.tmpl"],
+                    **slack_config(text='{{ template "team.text" . }}'),
+                },
+                "extraVolumes": [{"name": "team", "persistentVolumeClaim": {"claimName": "c"}}],
+                "extraVolumeMounts": [{"name": "team", "mountPath": "/mnt/team"}],
+            },
+            ["/mnt/team/rules", "/mnt/team/slack.tmpl"],
+        ),
     ],
 )
-def test_helm_upgrade_hook_rejects_invalid_files(values, error):
-    """Runs the pre-upgrade hook's commands on its files. `error` is None for valid values."""
-    arguments = (f"--set-json={key}={json.dumps(value)}" for key, value in values.items())
-    hook = [d for d in all_documents(*arguments) if is_upgrade_hook(d)]
-    pod, directory = only(hook, "Pod")["spec"], scratch()
-    for path, text in mounted_files(hook, pod).items():
-        with open(os.path.join(directory, os.path.basename(path)), "w", encoding="utf-8") as f:
-            f.write(text)
+def test_helm_upgrade_hook_accepts_valid_files_and_names_absent_ones(values, named):
+    succeeded, output = run_upgrade_hook(values)
+    assert succeeded and all(name in output for name in named), output
 
-    results = [
-        run([TOCSINCTL, *(a.replace("/run/check", directory) for a in container["args"])])
-        for container in pod["containers"]
-    ]
-    failures = [out + err for code, out, err in results if code]
-    assert (error in failures[0]) if error else not failures, results
+
+def test_helm_upgrade_hook_has_a_deadline_and_can_be_turned_off():
+    assert only(all_documents(), "Job")["spec"]["activeDeadlineSeconds"] > 0
+    assert not any(map(is_upgrade_hook, all_documents("--set=upgradeCheck.enabled=false")))
+
+
+def test_helm_pod_settings_reach_the_pods_that_need_them():
+    required = "requiredDuringSchedulingIgnoredDuringExecution"
+    apart = {"labelSelector": {"matchLabels": {"app.kubernetes.io/name": "tocsin"}}}
+    values = {
+        "query": {"enabled": True},
+        "serviceAccount": {"annotations": {"role": "alerts"}},
+        "podLabels": {"team": "ops", "app.kubernetes.io/instance": "other"},
+        "priorityClassName": "high",
+        "affinity": {"nodeAffinity": {required: {}}, "podAntiAffinity": {required: [apart]}},
+        "topologySpreadConstraints": [{"topologyKey": "zone"}],
+        "podSecurityContext": {"runAsUser": None, "runAsGroup": None, "fsGroup": None},
+        "securityContext": {"privileged": False},
+        "extraEnv": [{"name": "URL", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}}],
+        "extraVolumes": [
+            {"name": "claim", "persistentVolumeClaim": {"claimName": "c"}},
+            {"name": "map", "configMap": {"name": "m"}},
+        ],
+        "extraVolumeMounts": [{"name": n, "mountPath": "/mnt/" + n} for n in ("claim", "map")],
+    }
+    documents = all_documents(*set_json(values))
+    assert only(documents, "ServiceAccount")["metadata"]["annotations"] == {"role": "alerts"}
+    sets = [only(documents, "StatefulSet", name)["spec"] for name in ("t-tocsin", "t-tocsin-query")]
+    server, query = (one["template"] for one in sets)
+    check, test = only(documents, "Job")["spec"]["template"], only(documents, "Pod")
+
+    for pod in server, query, check, test:
+        labels, spec = pod["metadata"]["labels"], pod["spec"]
+        assert (labels["team"], labels["app.kubernetes.io/instance"]) == ("ops", "t")
+        assert spec["priorityClassName"] == "high"
+        assert "nodeAffinity" in spec["affinity"]
+        assert (spec["affinity"] == values["affinity"]) == (pod is server)
+        assert set(spec["securityContext"]) == {"runAsNonRoot", "seccompProfile"}
+        assert {"privileged", "capabilities"} <= set(spec["containers"][0]["securityContext"])
+
+    for one in sets:
+        spec = one["template"]["spec"]
+        assert spec["topologySpreadConstraints"][0]["labelSelector"] == one["selector"]
+        assert spec["volumes"][-2:] == values["extraVolumes"]
+        assert spec["containers"][0]["volumeMounts"][-2:] == values["extraVolumeMounts"]
+        assert spec["containers"][0]["env"][-1:] == values["extraEnv"]
+
+    # A hook must start although every node has a server, and the user's objects do not exist yet.
+    for pod in check, test:
+        assert list(pod["spec"]["affinity"]) == ["nodeAffinity"]
+        assert "topologySpreadConstraints" not in pod["spec"]
+        assert pod["metadata"]["labels"]["app.kubernetes.io/name"] != "tocsin"
+    assert "claim" not in json.dumps(check)
+    assert check["spec"]["volumes"][-1]["configMap"] == {"name": "m", "optional": True}
+    assert check["spec"]["containers"][0]["env"][-1]["valueFrom"]["secretKeyRef"]["optional"]
+
+
+def test_helm_ingress_reaches_the_service_and_warns_without_roles():
+    (rule,) = only(rendered("single"), "Ingress")["spec"]["rules"]
+    (path,) = rule["http"]["paths"]
+    assert (rule["host"], path["path"]) == ("ops.example.com", "/")
+    assert path["backend"]["service"] == {"name": "t-tocsin", "port": {"name": "web"}}
+
+    for roles in [], ["--set=webConfig.access_control.users[0].name=a"]:
+        code, out, err = dry_run_in_cluster({}, *SHAPES["single"], *roles)
+        assert code == 0 and ("WARNING: The ingress" in out) == (not roles), err
 
 
 def test_helm_loads_an_extensions_file_only_if_there_is_one():

@@ -25,6 +25,17 @@ secrets: []
 # Additional flags. This one keeps a failed scrape from resolving an alert or restarting its `for`:
 #   extraArgs: [--rules.alert.missing-data-grace=5m]
 extraArgs: []
+# Environment variables of the servers and the Thanos components, as in a container's `env`. With
+# the flag --config.expand-env, a receiver can refer to ${NAME}.
+extraEnv: []
+# Additional volumes of the same pods, as in `volumes` and `volumeMounts`.
+extraVolumes: []
+extraVolumeMounts: []
+
+# A job that checks all files before an upgrade changes anything. Warnings do not fail it.
+upgradeCheck:
+  enabled: true
+  deadlineSeconds: 240 # Includes the wait for a node and for the image.
 
 # The web configuration of all pods. An `access_control` section enables authentication. The chart
 # then leaves the probes open and adds a token for its own requests.
@@ -53,9 +64,39 @@ storage:
 service:
   type: ClusterIP
   annotations: {}
+# Set webConfig.access_control and externalURL too.
+ingress:
+  enabled: false
+  className: ""
+  annotations: {}
+  hosts: [] # For example, [{host: alerts.example.com, paths: [{path: /, pathType: Prefix}]}]
+  tls: []
+serviceAccount:
+  annotations: {}
+
 podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
 nodeSelector: {}
 tolerations: []
+# nodeAffinity applies to all pods, and the rest only to the servers. Select them with the label
+# app.kubernetes.io/component: server. Without podAntiAffinity, replicas prefer separate nodes.
+affinity: {}
+# An entry without labelSelector spreads each StatefulSet. One with it applies only to the servers.
+topologySpreadConstraints: []
+
+# The defaults pass the Pod Security level `restricted`. If the platform assigns the IDs, as
+# OpenShift does, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65534
+  runAsGroup: 65534
+  fsGroup: 65534
+  seccompProfile: { type: RuntimeDefault }
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
 
 # The Prometheus component, which scrapes, stores and queries samples and evaluates rules.
 server:

@@ -21,9 +21,12 @@
 {{- range until (int .Values.shards) }}{{ if . }} {{ end }}{{ include "tocsin.shardHosts" (dict "root" $ "shard" .) }}{{ end }}
 {{- end }}
 
-{{- /* Selects the pods of the release. The optional keys `component` and `shard` narrow the selection. */}}
+{{- /*
+Selects the pods of the release. The optional keys `component` and `shard` narrow the selection.
+With `hook`, the name differs, or a required anti-affinity of the servers could leave a hook no node.
+*/}}
 {{- define "tocsin.selector" -}}
-app.kubernetes.io/name: {{ .root.Chart.Name }}
+app.kubernetes.io/name: {{ .root.Chart.Name }}{{ if .hook }}-{{ .component }}{{ end }}
 app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
 {{- with .component }}
 app.kubernetes.io/component: {{ . }}
@@ -37,6 +40,11 @@ tocsin/shard: {{ .shard | quote }}
 {{ include "tocsin.selector" . }}
 app.kubernetes.io/version: {{ .root.Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .root.Release.Service }}
+{{- end }}
+
+{{- /* The chart's own labels take precedence, because its selectors depend on them. */}}
+{{- define "tocsin.podLabels" -}}
+{{ merge (include "tocsin.labels" . | fromYaml) (.root.Values.podLabels | default dict) | toYaml }}
 {{- end }}
 
 {{- define "tocsin.image" -}}
@@ -72,18 +80,33 @@ app.kubernetes.io/managed-by: {{ .root.Release.Service }}
 {{- mul (regexFind "^[0-9]+" .) (get $units (regexFind "[A-Za-z]+$" .)) }}
 {{- end }}
 
-{{- define "tocsin.podSecurity" -}}
-runAsNonRoot: true
-runAsUser: 65534
-runAsGroup: 65534
-fsGroup: 65534
-seccompProfile: { type: RuntimeDefault }
+{{- /* The variables that the chart sets in a server of the given shard. */}}
+{{- define "tocsin.serverEnv" -}}
+- name: POD_IP
+  valueFrom: { fieldRef: { fieldPath: status.podIP } }
+- name: POD_NAME # external_labels can refer to ${POD_NAME} and ${SHARD}.
+  valueFrom: { fieldRef: { fieldPath: metadata.name } }
+- name: SHARD
+  value: {{ quote . }}
 {{- end }}
 
-{{- define "tocsin.containerSecurity" -}}
-allowPrivilegeEscalation: false
-readOnlyRootFilesystem: true
-capabilities: { drop: [ALL] }
+{{- /* The next two templates give the user's volumes and their mounts, as items of a YAML list. */}}
+{{- define "tocsin.extraVolumes" -}}
+{{- range $i, $_ := .Values.secrets }}
+- { name: secret-{{ $i }}, secret: { secretName: {{ . }}, defaultMode: 288 } }
+{{- end }}
+{{- with .Values.extraVolumes }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- define "tocsin.extraMounts" -}}
+{{- range $i, $_ := .Values.secrets }}
+- { name: secret-{{ $i }}, mountPath: /run/secrets/{{ . }}, readOnly: true }
+{{- end }}
+{{- with .Values.extraVolumeMounts }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
 {{- define "tocsin.probes" -}}
@@ -130,14 +153,36 @@ podAntiAffinity:
         matchLabels: {{- . | nindent 10 }}
 {{- end }}
 
-{{- define "tocsin.placement" -}}
-{{- with .Values.imagePullSecrets }}
-imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- /*
+The security context and the placement of a pod. The argument is that of tocsin.selector.
+Only the servers get the user's rules about other pods, which could leave no node for the rest.
+*/}}
+{{- define "tocsin.podSettings" -}}
+{{- $values := .root.Values }}
+{{- $selector := include "tocsin.selector" . }}
+{{- $affinity := deepCopy ($values.affinity | default dict) }}
+{{- if ne .component "server" }}
+{{- $affinity = pick $affinity "nodeAffinity" }}
 {{- end }}
-{{- with .Values.nodeSelector }}
-nodeSelector: {{- toYaml . | nindent 2 }}
+
+{{- $spread := list }}
+{{- if not .hook }}
+{{- if not (hasKey $affinity "podAntiAffinity") }}
+{{- $affinity = merge $affinity (include "tocsin.antiAffinity" $selector | fromYaml) }}
 {{- end }}
-{{- with .Values.tolerations }}
-tolerations: {{- toYaml . | nindent 2 }}
+{{- range $values.topologySpreadConstraints }}
+{{- if not .labelSelector }}
+{{- $spread = append $spread (set (deepCopy .) "labelSelector" (dict "matchLabels" (fromYaml $selector))) }}
+{{- else if eq $.component "server" }}
+{{- $spread = append $spread . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- $settings := dict "securityContext" $values.podSecurityContext "affinity" $affinity "topologySpreadConstraints" $spread }}
+{{- range $field, $value := merge $settings (pick $values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName") }}
+{{- if $value }}
+{{ toYaml (dict $field $value) }}
+{{- end }}
 {{- end }}
 {{- end }}

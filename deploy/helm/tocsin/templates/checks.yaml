@@ -38,3 +38,6 @@
 {{- if and (include "tocsin.hasQuery" .) (not (include "tocsin.grpcPermitted" .)) }}
 {{- fail "webConfig.access_control.grpc.trusted_addresses must list the pod network, or the queriers cannot read from the servers." }}
 {{- end }}
+{{- if and .Values.ingress.enabled (not .Values.ingress.hosts) }}
+{{- fail "ingress.enabled needs at least one entry in ingress.hosts." }}
+{{- end }}

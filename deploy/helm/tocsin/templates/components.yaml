@@ -2,8 +2,9 @@
 {{- $release := include "tocsin.name" . }}
 {{- range include "tocsin.components" . | default "[]" | fromYamlArray }}
 {{- $name := printf "%s-%s" $release .name }}
-{{- $selector := include "tocsin.selector" (dict "root" $ "component" .name) }}
-{{- $labels := include "tocsin.labels" (dict "root" $ "component" .name) }}
+{{- $scope := dict "root" $ "component" .name }}
+{{- $selector := include "tocsin.selector" $scope }}
+{{- $labels := include "tocsin.labels" $scope }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -18,15 +19,13 @@ spec:
     matchLabels: {{- $selector | nindent 6 }}
   template:
     metadata:
-      labels: {{- $labels | nindent 8 }}
+      labels: {{- include "tocsin.podLabels" $scope | nindent 8 }}
       annotations:
         checksum/config: {{ list .files $.Values.bucket.config (include "tocsin.hasRoles" $) | toJson | sha256sum }}
     spec:
       serviceAccountName: {{ $release }}
       automountServiceAccountToken: false
-      securityContext: {{- include "tocsin.podSecurity" $ | nindent 8 }}
-      {{- include "tocsin.placement" $ | nindent 6 }}
-      affinity: {{- include "tocsin.antiAffinity" $selector | nindent 8 }}
+      {{- include "tocsin.podSettings" $scope | nindent 6 }}
       containers:
       - name: tocsin
         image: {{ include "tocsin.image" $ }}
@@ -48,6 +47,9 @@ spec:
         env:
         - name: POD_NAME
           valueFrom: { fieldRef: { fieldPath: metadata.name } }
+        {{- with $.Values.extraEnv }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         ports:
         - { name: web, containerPort: 10902 }
         {{- if .grpc }}
@@ -55,7 +57,7 @@ spec:
         {{- end }}
         {{- include "tocsin.probes" $ | nindent 8 }}
         resources: {{- toYaml .resources | nindent 10 }}
-        securityContext: {{- include "tocsin.containerSecurity" $ | nindent 10 }}
+        securityContext: {{- toYaml $.Values.securityContext | nindent 10 }}
         volumeMounts:
         - { name: web, mountPath: /run/web, readOnly: true }
         {{- if .files }}
@@ -68,6 +70,7 @@ spec:
         {{- if .size }}
         - { name: data, mountPath: /data }
         {{- end }}
+        {{- include "tocsin.extraMounts" $ | nindent 8 }}
       volumes:
       - name: web
         secret: { secretName: {{ include "tocsin.webSecret" $ }}, defaultMode: 288 }
@@ -81,6 +84,7 @@ spec:
       - name: bucket
         secret: { secretName: {{ $release }}-bucket, defaultMode: 288 }
       {{- end }}
+      {{- include "tocsin.extraVolumes" $ | nindent 6 }}
   {{- if .size }}
   volumeClaimTemplates:
   - metadata: { name: data }

@@ -47,7 +47,9 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 data:
   web.yml: {{ toYaml $web | b64enc }}
+{{- if .Values.upgradeCheck.enabled }}
 {{ include "tocsin.upgradeCheck" (dict "root" . "web" $web) }}
+{{- end }}
 
 {{- if .Values.bucket.config }}
 ---

@@ -28,7 +28,7 @@ spec:
     matchLabels: {{- $shardSelector | nindent 6 }}
   template:
     metadata:
-      labels: {{- $shardLabels | nindent 8 }}
+      labels: {{- include "tocsin.podLabels" $scope | nindent 8 }}
       annotations:
         # A change restarts the pods. They read other changes to the web configuration while they run.
         checksum/config: {{ list (include "tocsin.files" $scope) $.Values.bucket.config (include "tocsin.hasRoles" $) | toJson | sha256sum }}
@@ -39,9 +39,7 @@ spec:
       serviceAccountName: {{ $name }}
       automountServiceAccountToken: {{ $discovery }}
       terminationGracePeriodSeconds: {{ if $server }}300{{ else }}60{{ end }}
-      securityContext: {{- include "tocsin.podSecurity" $ | nindent 8 }}
-      {{- include "tocsin.placement" $ | nindent 6 }}
-      affinity: {{- include "tocsin.antiAffinity" $shardSelector | nindent 8 }}
+      {{- include "tocsin.podSettings" $scope | nindent 6 }}
       containers:
       - name: tocsin
         image: {{ include "tocsin.image" $ }}
@@ -88,12 +86,10 @@ spec:
         - {{ . | quote }}
         {{- end }}
         env:
-        - name: POD_IP
-          valueFrom: { fieldRef: { fieldPath: status.podIP } }
-        - name: POD_NAME # external_labels can refer to ${POD_NAME} and ${SHARD}.
-          valueFrom: { fieldRef: { fieldPath: metadata.name } }
-        - name: SHARD
-          value: {{ $shard | quote }}
+        {{- include "tocsin.serverEnv" $shard | nindent 8 }}
+        {{- with $.Values.extraEnv }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         ports:
         - { name: web, containerPort: 9093 }
         - { name: mesh-tcp, containerPort: 9094, protocol: TCP }
@@ -103,7 +99,7 @@ spec:
         {{- end }}
         {{- include "tocsin.probes" $ | nindent 8 }}
         resources: {{- toYaml $.Values.resources | nindent 10 }}
-        securityContext: {{- include "tocsin.containerSecurity" $ | nindent 10 }}
+        securityContext: {{- toYaml $.Values.securityContext | nindent 10 }}
         volumeMounts:
         - { name: config, mountPath: /etc/tocsin }
         - { name: keys, mountPath: /run/keys, readOnly: true }
@@ -112,9 +108,7 @@ spec:
         {{- if $.Values.bucket.config }}
         - { name: bucket, mountPath: /run/bucket, readOnly: true }
         {{- end }}
-        {{- range $i, $_ := $.Values.secrets }}
-        - { name: secret-{{ $i }}, mountPath: /run/secrets/{{ . }}, readOnly: true }
-        {{- end }}
+        {{- include "tocsin.extraMounts" $ | nindent 8 }}
       volumes:
       - name: config
         configMap: { name: {{ $shardName }} }
@@ -126,10 +120,7 @@ spec:
       - name: bucket
         secret: { secretName: {{ $name }}-bucket, defaultMode: 288 }
       {{- end }}
-      {{- range $i, $_ := $.Values.secrets }}
-      - name: secret-{{ $i }}
-        secret: { secretName: {{ . }}, defaultMode: 288 }
-      {{- end }}
+      {{- include "tocsin.extraVolumes" $ | nindent 6 }}
   volumeClaimTemplates:
   - metadata: { name: data }
     spec: {{- include "tocsin.claim" (dict "root" $ "name" $shardName "size" $.Values.storage.size "value" "storage.size") | nindent 6 }}
@@ -196,6 +187,9 @@ kind: ServiceAccount
 metadata:
   name: {{ $name }}
   labels: {{- $labels | nindent 4 }}
+  {{- with .Values.serviceAccount.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 automountServiceAccountToken: false
 ---
 # Only pods of this release may reach the gossip and gRPC ports. The web ports are open to the whole cluster.

@@ -17,24 +17,24 @@ are up. Annotated pods and services are left out, because their health is not th
 {{- $expected := ternary (len $jobs) 1 (eq (int .Values.shards) 1) }}
 {{- /* The last sample of a target that an upgrade has removed stays visible for five minutes. */}}
 {{- $query := printf "absent(%s == 0 and time() - timestamp(%s) < 120) and on () count(count by (job) (%s)) >= %d" $up $up $up $expected }}
+{{- $scope := dict "root" . "component" "test" "hook" true }}
 apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "tocsin.name" . }}-test
-  labels: {{- include "tocsin.labels" (dict "root" . "component" "test") | nindent 4 }}
+  labels: {{- include "tocsin.podLabels" $scope | nindent 4 }}
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
-  securityContext: {{- include "tocsin.podSecurity" . | nindent 4 }}
-  {{- include "tocsin.placement" . | nindent 2 }}
+  {{- include "tocsin.podSettings" $scope | nindent 2 }}
   containers:
   - name: test
     image: {{ include "tocsin.image" . }}
     imagePullPolicy: {{ .Values.image.pullPolicy }}
-    securityContext: {{- include "tocsin.containerSecurity" . | nindent 6 }}
+    securityContext: {{- toYaml .Values.securityContext | nindent 6 }}
     resources:
       requests: { cpu: 10m, memory: 16Mi }
     {{- if include "tocsin.hasRoles" . }}
