@@ -22,9 +22,11 @@ groups:
       description: Notifications stop when no replica is running. Restore the failed replicas.
 
   # One start keeps the expression true for 10 minutes, so only repeated starts last for 25.
-  # The range bridges the gaps during which the process is down.
+  # The range bridges the gaps during which the process is down. Planned restarts are clean starts.
   - alert: TocsinRestartLoop
-    expr: time() - max_over_time(process_start_time_seconds{job="tocsin"}[10m]) < 600
+    expr: >-
+      time() - max_over_time(process_start_time_seconds{job="tocsin"}[10m]) < 600
+      unless min_over_time(tocsin_clean_start{job="tocsin"}[10m]) == 1
     for: 25m
     labels: {severity: critical}
     annotations:
@@ -71,6 +73,24 @@ groups:
     annotations:
       summary: The replicas of {{ $labels.job }} have used different configurations for 30 minutes.
       description: They may route the same alert differently. Finish the rollout, or reload the outdated replicas.
+
+  # The range covers providers that poll every five minutes. It takes three failures to last for 20.
+  - alert: TocsinDiscoveryFailing
+    expr: >-
+      count by (job) (
+        increase(prometheus_sd_refresh_failures_total{job="tocsin"}[10m]) > 0
+        or increase(prometheus_sd_kubernetes_failures_total{job="tocsin"}[10m]) > 0
+        or increase(prometheus_sd_consul_rpc_failures_total{job="tocsin"}[10m]) > 0
+        or increase(prometheus_sd_kuma_fetch_failures_total{job="tocsin"}[10m]) > 0
+        or increase(prometheus_sd_dns_lookup_failures_total{job="tocsin"}[10m]) > 0
+        or increase(prometheus_sd_file_read_errors_total{job="tocsin"}[10m]) > 0
+        or prometheus_sd_failed_configs{job="tocsin"} > 0
+      )
+    for: 20m
+    labels: {severity: warning}
+    annotations:
+      summary: Service discovery keeps failing on a replica of {{ $labels.job }}.
+      description: New targets are not scraped, so their alerts cannot fire. The log names the job and the error.
 
 - name: tocsin-delivery
   rules:

@@ -28,11 +28,17 @@ groups:
 
 - name: kubernetes-workloads
   rules:
-  # The kubelet restarts a container by creating a new one, which has a series of its own.
+  # The kubelet restarts a container by creating a new one, which has a series of its own. A
+  # StatefulSet reuses the name of a replaced pod, so the count is for each pod UID in the cgroup path.
   - alert: ContainerRestartingOften
     expr: >-
-      count by (namespace, pod, container) (
-        last_over_time(container_start_time_seconds{job="cadvisor", container!="", container!="POD"}[30m])
+      max by (namespace, pod, container) (
+        count by (namespace, pod, container, uid) (
+          label_replace(
+            last_over_time(container_start_time_seconds{job="cadvisor", container!="", container!="POD"}[30m]),
+            "uid", "$1", "id", ".*pod([0-9a-f][0-9a-f_-]*).*"
+          )
+        )
       ) > 3
     labels: {severity: warning}
     annotations:

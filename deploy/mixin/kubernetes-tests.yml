@@ -23,10 +23,18 @@ tests:
     exp_samples: [{labels: '{alertname="ApiServerRequestsFailing", instance="broken"}', value: 1}]
 
 - input_series:
-  - {series: 'container_start_time_seconds{job="cadvisor", pod="looping", container="c", id="1"}', values: 1 stale}
-  - {series: 'container_start_time_seconds{job="cadvisor", pod="looping", container="c", id="2"}', values: _ 2 stale}
-  - {series: 'container_start_time_seconds{job="cadvisor", pod="looping", container="c", id="3"}', values: _ _ 3 stale}
-  - {series: 'container_start_time_seconds{job="cadvisor", pod="looping", container="c", id="4"}', values: _ _ _ 4 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="looping", container="c", id="/kubepods/pod7c-e0/a1"}', values: 1 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="looping", container="c", id="/kubepods/pod7c-e0/a2"}', values: _ 2 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="looping", container="c", id="/kubepods/pod7c-e0/a3"}', values: _ _ 3 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="looping", container="c", id="/kubepods/pod7c-e0/a4"}', values: _ _ _ 4 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="replaced", container="c", id="/kubepods/burstable/pod7c-e1/b1"}', values: 1 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="replaced", container="c", id="/kubepods/burstable/pod7c-e2/b2"}', values: _ 2 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="replaced", container="c", id="/kubepods/burstable/pod7c-e3/b3"}', values: _ _ 3 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="replaced", container="c", id="/kubepods/burstable/pod7c-e4/b4"}', values: _ _ _ 4 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="replaced-systemd", container="c", id="/kubepods.slice/kubepods-pod7d_e1.slice/crio-c1.scope"}', values: 1 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="replaced-systemd", container="c", id="/kubepods.slice/kubepods-pod7d_e2.slice/crio-c2.scope"}', values: _ 2 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="replaced-systemd", container="c", id="/kubepods.slice/kubepods-pod7d_e3.slice/crio-c3.scope"}', values: _ _ 3 stale}
+  - {series: 'container_start_time_seconds{job="cadvisor", pod="replaced-systemd", container="c", id="/kubepods.slice/kubepods-pod7d_e4.slice/crio-c4.scope"}', values: _ _ _ 4 stale}
   - {series: 'container_start_time_seconds{job="cadvisor", pod="once", container="c", id="5"}', values: 1 stale}
   - {series: 'container_start_time_seconds{job="cadvisor", pod="once", container="c", id="6"}', values: _ 2x30}
   promql_expr_test:

@@ -39,11 +39,13 @@ tests:
         summary: tocsin has 1 reachable replica(s) left.
         description: Notifications stop when no replica is running. Restore the failed replicas.
 
-- name: one start is ignored, a start every five minutes fires despite gaps
+- name: one start is ignored, a crash every five minutes fires despite gaps
   interval: 1m
   input_series:
   - series: 'process_start_time_seconds{job="tocsin", instance="a"}'
     values: '0x29 1800 stale _x3 2100 stale _x3 2400 stale _x3 2700 stale _x3 3000 stale _x3 3300 stale _x3 3600 stale _x3'
+  - series: 'tocsin_clean_start{job="tocsin", instance="a"}'
+    values: '1x29 0 stale _x3 0 stale _x3 0 stale _x3 0 stale _x3 0 stale _x3 0 stale _x3 0 stale _x3'
   alert_rule_test:
   - {eval_time: 9m, alertname: TocsinRestartLoop}
   - eval_time: 60m
@@ -53,6 +55,49 @@ tests:
       exp_annotations:
         summary: a keeps restarting.
         description: Look for a crash in its log, an out-of-memory kill, or a failing liveness probe.
+
+- name: planned restarts every five minutes are ignored, also with one crash among them
+  interval: 1m
+  input_series:
+  - series: 'process_start_time_seconds{job="tocsin", instance="a"}'
+    values: '0x4 300x4 600x4 900x4 1200x4 1500x4 1800x4 2100x4 2400x4 2700x4 3000x4 3300x4 3600x4'
+  - series: 'tocsin_clean_start{job="tocsin", instance="a"}'
+    values: '1x34 0x4 1x24'
+  alert_rule_test:
+  - {eval_time: 30m, alertname: TocsinRestartLoop}
+  - {eval_time: 47m, alertname: TocsinRestartLoop}
+
+- name: a short outage of the API server is ignored, a missing permission fires once for all replicas
+  interval: 1m
+  input_series:
+  - series: 'prometheus_sd_kubernetes_failures_total{job="tocsin", instance="a"}'
+    values: '0+2x5 10x23 10+2x30'
+  - series: 'prometheus_sd_kubernetes_failures_total{job="tocsin", instance="b"}'
+    values: '0+2x5 10x23 10+2x30'
+  alert_rule_test:
+  - {eval_time: 13m, alertname: TocsinDiscoveryFailing}
+  - eval_time: 55m
+    alertname: TocsinDiscoveryFailing
+    exp_alerts:
+    - exp_labels: {severity: warning, job: tocsin}
+      exp_annotations:
+        summary: Service discovery keeps failing on a replica of tocsin.
+        description: New targets are not scraped, so their alerts cannot fire. The log names the job and the error.
+
+- name: a provider that fails at every poll fires, although it polls every five minutes
+  interval: 1m
+  input_series:
+  - series: 'prometheus_sd_refresh_failures_total{job="tocsin", instance="a", mechanism="azure"}'
+    values: '0x4 1x4 2x4 3x4 4x4 5x4 6x4'
+  alert_rule_test:
+  - {eval_time: 15m, alertname: TocsinDiscoveryFailing}
+  - eval_time: 30m
+    alertname: TocsinDiscoveryFailing
+    exp_alerts:
+    - exp_labels: {severity: warning, job: tocsin}
+      exp_annotations:
+        summary: Service discovery keeps failing on a replica of tocsin.
+        description: New targets are not scraped, so their alerts cannot fire. The log names the job and the error.
 
 - name: a stopped replica is no split, an isolated one is
   interval: 1m

@@ -92,6 +92,15 @@ def test_crash_loop_sets_alerts_aside_until_safe_mode_ends():
     assert not stored & set(cluster.received("resolved"))
 
 
+def test_start_is_clean_unless_the_previous_run_was_killed():
+    """The rule TocsinRestartLoop tells planned restarts from a crash loop by this metric."""
+    server = Server(quiet_config(), extra=["--sandbox"])
+    assert samples(server.port)["tocsin_clean_start"] == 1
+    for end, expected in (signal.SIGKILL, 0), (signal.SIGTERM, 1):
+        restart_after(server, end)
+        assert samples(server.port)["tocsin_clean_start"] == expected
+
+
 @pytest.mark.crashes("main process was killed by SIGABRT")
 def test_crash_loop_is_detected_on_a_full_disk_in_the_sandbox():
     with Tmpfs("8m") as disk:

@@ -558,10 +558,13 @@ struct builtin_failing_receivers alert_thread_failing_receivers(struct alert_thr
 
 /* ---- safe mode ---- */
 
-static const struct metric_desc safe_mode_metrics[] = {
+static const struct metric_desc crash_metrics[] = {
     METRIC(GAUGE, struct alert_thread, safe_mode, "tocsin_safe_mode",
            "1 while this replica exchanges no alerts with its peers because it crashed repeatedly, "
            "otherwise 0."),
+    METRIC(GAUGE, struct alert_thread, clean_start, "tocsin_clean_start",
+           "1 if the previous run shut down normally or there was none. 0 after a crash or a kill, "
+           "or if --storage.path was unusable at startup."),
 };
 
 bool alert_thread_is_in_safe_mode(struct alert_thread *thread)
@@ -691,8 +694,7 @@ static void register_metrics(struct alert_thread *thread)
     metric_registry_add(registry, alert_engine_metrics, alert_engine_metrics_count,
                         alert_engine_stats(thread->engine), NULL, NULL);
     replica_register_metrics(thread->replica, registry);
-    metric_registry_add(registry, safe_mode_metrics, ARRAY_LEN(safe_mode_metrics), thread, NULL,
-                        NULL);
+    metric_registry_add(registry, crash_metrics, ARRAY_LEN(crash_metrics), thread, NULL, NULL);
     metric_registry_add(registry, disk_metrics, disk_metrics_count, &thread->disk_stats, NULL,
                         NULL);
 }
@@ -709,6 +711,7 @@ static void run(void *arg)
     /* Closing the inbox processes the messages that are still queued. */
     mailbox_close(thread->inbox);
     disk_thread_stop(thread->disk);
+    crash_loop_end();
     alert_thread_step(thread, (struct replica_event){ .kind = REPLICA_CLOSE });
 
     if (thread->recorder) {
@@ -743,6 +746,7 @@ static bool open_replica(struct alert_thread *thread, struct str dir, struct err
     struct crash_decision crashes = { 0 };
     if (has_lock)
         crashes = crash_loop_begin(process->fs, dir, now);
+    gauge_set(&thread->clean_start, crashes.is_clean_start);
     if (crashes.run.safe_until > now)
         begin_safe_mode(thread, crashes.run.safe_until - now);
 

@@ -37,7 +37,7 @@ struct alert_thread {
     struct loop_call iteration_end;
     bool iteration_end_due;
     struct loop_timer step_timer, stop_timer, safe_mode_timer;
-    struct gauge safe_mode; /* Any thread may read it. */
+    struct gauge safe_mode, clean_start; /* Any thread may read them. */
 
     struct mutex failing_lock; /* Protects failing, which any thread may read. Rank: leaf. */
     struct builtin_failing_receivers failing;

@@ -17,7 +17,8 @@ enum {
     LOOP_CRASHES = 3,
     EARLY_MS = 10 * 60 * 1000,
     SAFE_MODE_MS = 30 * 60 * 1000,
-    RECORD_BYTES = 32,
+    RUNNING_OFFSET = 32,
+    RECORD_BYTES = 33,
 };
 
 static bool crashed_soon_after(const struct crash_record *run, wall_ms time)
@@ -29,6 +30,7 @@ struct crash_decision crash_loop_decide(struct crash_record last, wall_ms now)
 {
     /* The limit applies if the clock has been set back. */
     struct crash_record run = { .started_at = now,
+                                .is_running = true,
                                 .safe_until = min_i64(last.safe_until, now + SAFE_MODE_MS) };
     if (crashed_soon_after(&last, last.started_at))
         run.crashes = min_i64(max_i64(last.crashes, 0), LOOP_CRASHES - 1) + 1;
@@ -37,20 +39,26 @@ struct crash_decision crash_loop_decide(struct crash_record last, wall_ms now)
     const bool is_loop = run.crashes == LOOP_CRASHES || crashed_soon_after(&last, last.safe_until);
     if (is_loop)
         run.safe_until = now + SAFE_MODE_MS;
-    return (struct crash_decision){ run, is_loop };
+    return (struct crash_decision){ .run = run,
+                                    .sets_alerts_aside = is_loop,
+                                    .is_clean_start = !last.is_running };
 }
 
 /* ---- Files ---- */
 
+/* It stays open until the process ends, because the signal handler writes to it too. */
+static int record_fd = -1;
+
 static struct crash_record read_record(int fd)
 {
-    char bytes[RECORD_BYTES];
-    if (pread(fd, bytes, sizeof bytes, 0) != RECORD_BYTES)
+    char bytes[RECORD_BYTES] = { 0 };
+    if (pread(fd, bytes, sizeof bytes, 0) < RUNNING_OFFSET)
         return (struct crash_record){ 0 };
     return (struct crash_record){ .crashed_at = (wall_ms)get_be64(bytes),
                                   .started_at = (wall_ms)get_be64(bytes + 8),
                                   .safe_until = (wall_ms)get_be64(bytes + 16),
-                                  .crashes = (int64_t)get_be64(bytes + 24) };
+                                  .crashes = (int64_t)get_be64(bytes + 24),
+                                  .is_running = bytes[RUNNING_OFFSET] != 0 };
 }
 
 static bool write_record(int fd, const struct crash_record *run)
@@ -60,6 +68,7 @@ static bool write_record(int fd, const struct crash_record *run)
     put_be64(bytes + 8, (uint64_t)run->started_at);
     put_be64(bytes + 16, (uint64_t)run->safe_until);
     put_be64(bytes + 24, (uint64_t)run->crashes);
+    bytes[RUNNING_OFFSET] = run->is_running;
     return pwrite(fd, bytes, sizeof bytes, 0) == RECORD_BYTES;
 }
 
@@ -114,10 +123,18 @@ struct crash_decision crash_loop_begin(struct fs *fs, struct str dir, wall_ms no
         if (!write_record(fd, &decision.run))
             log_unrecorded("write", path);
         crash_record_to(fd);
+        record_fd = fd;
     }
 
     if (decision.sets_alerts_aside)
         set_files_aside(fs, &arena, dir);
     arena_deinit(&arena);
     return decision;
+}
+
+void crash_loop_end(void)
+{
+    const char is_running = false;
+    if (record_fd >= 0 && pwrite(record_fd, &is_running, 1, RUNNING_OFFSET) != 1)
+        log_unrecorded("write", "crashes");
 }

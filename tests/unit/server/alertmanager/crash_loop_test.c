@@ -64,7 +64,7 @@ static void damaged_crash_record_cannot_prolong_safe_mode(void **state)
     const int64_t values[] = { INT64_MIN, 0, 1, INT64_MAX };
     for (unsigned i = 0; i < 256; i++) {
         const struct crash_record record = { values[i % 4], values[i / 4 % 4], values[i / 16 % 4],
-                                             values[i / 64] };
+                                             values[i / 64], /*is_running=*/true };
         assert_true(crash_loop_decide(record, START).run.safe_until <= START + 30 * MINUTE_MS);
     }
 }
