@@ -12,9 +12,7 @@ import urllib.parse
 
 import pytest
 
-from release_lib import CommandError, create_silence, wait_for
-
-WEBHOOK = {"name": "webhook", "webhook_configs": [{"url": "http://client:8080/cgi-bin/notify"}]}
+from release_lib import WEBHOOK, CommandError, create_silence, wait_for
 
 # Each alert of the stream is a group of its own, and the flood is not delivered.
 FAST_ROUTE = {

@@ -19,6 +19,7 @@ from crash_lib import CRASH_SIGNALS, find_crashes  # noqa: E402
 HELM = os.path.join(HERE, "..", "..", "deploy", "helm")
 DEADLINE_S = 600
 POLL_INTERVAL_S = 5
+WEBHOOK = {"name": "webhook", "webhook_configs": [{"url": "http://client:8080/cgi-bin/notify"}]}
 
 
 class CommandError(Exception):
@@ -81,10 +82,10 @@ class Release:
             self.check_for_crashes()
         return self.run("kubectl", *arguments, stdin=stdin)
 
-    def helm(self, *arguments, stdin=""):
-        if arguments[0] in ("upgrade", "rollback"):
+    def helm(self, command, *arguments, stdin=""):
+        if command in ("upgrade", "rollback"):
             self.check_for_crashes()
-        return self.run("helm", *arguments, f"--timeout={DEADLINE_S}s", stdin=stdin)
+        return self.run("helm", command, f"--timeout={DEADLINE_S}s", *arguments, stdin=stdin)
 
     def get(self, *arguments):
         return json.loads(self.kubectl("get", "--output=json", *arguments))
@@ -131,14 +132,18 @@ class Release:
         except CommandError as error:
             return str(error)
 
-    def deploy(self, values, shape=None):
-        """Installs or upgrades the release, and waits until every pod runs the new revision."""
+    def upgrade(self, values, *options):
+        """Installs or upgrades the release, with further options for helm."""
         repository, _, tag = self.image.rpartition(":")
-        files = [f"--values={HELM}/shapes/{shape}.yaml"] if shape else []
         values = json.dumps({"image": {"repository": repository, "tag": tag}, **values})
         self.helm(
-            "upgrade", "--install", "tocsin", HELM + "/tocsin", *files, "--values=-", stdin=values
+            "upgrade", "--install", "tocsin", HELM + "/tocsin", *options, "--values=-", stdin=values
         )
+
+    def deploy(self, values, shape=None):
+        """Installs or upgrades the release, and waits until every pod runs the new revision."""
+        files = [f"--values={HELM}/shapes/{shape}.yaml"] if shape else []
+        self.upgrade(values, *files)
         self.wait_for_rollout()
 
     def wait_for_rollout(self):
@@ -185,13 +190,20 @@ class Release:
         response = self.request(address, "/api/v1/query?" + encoded)
         return [series["metric"] for series in response["data"]["result"]]
 
+    def notifications(self):
+        """Returns the Unix time of arrival and the body of each notification."""
+        text = self.shell(
+            'for f in /tmp/notification-*; do [ -e "$f" ] || continue; '
+            'printf "[%s, %s]\\n" "$(stat -c %Y "$f")" "$(cat "$f")"; done'
+        )
+        return [json.loads(line) for line in text.splitlines()]
+
     def notified(self, alertname, receiver=None):
         """Returns the labels of the firing alerts of that name, once for each notification."""
-        text = self.shell('for f in /tmp/notification-*; do [ ! -e "$f" ] || cat "$f"; echo; done')
         return [
             alert["labels"]
-            for line in text.splitlines()
-            if line and receiver in (None, json.loads(line)["receiver"])
-            for alert in json.loads(line)["alerts"]
+            for _, notification in self.notifications()
+            if receiver in (None, notification["receiver"])
+            for alert in notification["alerts"]
             if alert["status"] == "firing" and alert["labels"]["alertname"] == alertname
         ]
