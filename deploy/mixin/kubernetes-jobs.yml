@@ -1,5 +1,5 @@
-# Scrape jobs for a server that runs inside a Kubernetes cluster. The Helm chart and the overlay
-# `both` load this file. Other servers can name it in scrape_config_files.
+# Scrape jobs for a server that runs inside a Kubernetes cluster. The Helm chart loads this file.
+# Other servers can name it in scrape_config_files.
 scrape_configs:
 # The service `kubernetes` in the namespace `default` has one endpoint for each API server.
 - job_name: apiserver

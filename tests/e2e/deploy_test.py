@@ -54,7 +54,6 @@ def with_keys():
     """Returns a copy of the manifests with a generated secret, as an operator would have."""
     copy = os.path.join(scratch(), "kubernetes")
     shutil.copytree(KUBERNETES, copy)
-    shutil.copytree(os.path.join(DEPLOY, "mixin"), os.path.join(os.path.dirname(copy), "mixin"))
     for _ in range(2):  # The second run keeps the secret.
         assert run([os.path.join(copy, "generate-keys")]).returncode == 0
     return copy

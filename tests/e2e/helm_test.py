@@ -1,6 +1,6 @@
-"""Tests the Helm chart and the overlays in each variant: they render, their parts are consistent,
-and every container starts with its arguments and configuration. Requires helm, which ./dev setup
-installs from conda-forge.
+"""Tests the Helm chart in each variant: it renders, its parts are consistent, and every container
+starts with its arguments and configuration. Requires helm, which ./dev setup installs from
+conda-forge.
 """
 
 import base64
@@ -48,10 +48,8 @@ SHAPES["roles"] = [
     *SHAPES["sharded-bucket"],
     "--set=webConfig.access_control.grpc.trusted_addresses={10.0.0.0/8}",
 ]
-OVERLAYS = ["overlays/both", "overlays/bucket"]
 STATEFUL_SETS = {
     "bucket": 4,
-    "overlays/bucket": 4,
     "sharded-bucket": 6,
     "roles": 6,
     "sharded-remote-write": 2,
@@ -73,8 +71,6 @@ def helm(*argv):
 
 @functools.cache
 def rendered(shape, *more):
-    if shape in OVERLAYS:
-        return deploy_test.rendered(shape)
     return [d for d in all_documents(*SHAPES[shape], *more) if not is_upgrade_hook(d)]
 
 
@@ -104,7 +100,7 @@ def test_helm_chart_is_valid_in_every_variant():
 
 
 def test_helm_mounts_and_selectors_resolve():
-    for shape in [*SHAPES, *OVERLAYS]:
+    for shape in SHAPES:
         documents = rendered(shape)
         made = {(document["kind"], document["metadata"]["name"]) for document in documents}
         sets = [document for document in documents if document["kind"] == "StatefulSet"]
@@ -240,27 +236,12 @@ def test_helm_warns_of_the_rollback_of_a_volume_size():
     assert f"--namespace ops statefulset {' '.join(names)} --cascade=orphan" in out, err
 
 
-def test_combined_overlay_matches_the_chart():
-    chart = rendered("default", "--set=config.global.external_labels.cluster=main")
-    overlay = rendered("overlays/both")
-    assert only(overlay, "ClusterRole")["rules"] == only(chart, "ClusterRole")["rules"]
-
-    files = dict(only(overlay, "ConfigMap")["data"])
-    config = yaml.safe_load(files.pop("tocsin.yml").replace("tocsin-", "t-tocsin-"))
-    del config["scrape_config_files"]
-    config["scrape_configs"] += yaml.safe_load(files.pop("jobs-kubernetes.yml"))["scrape_configs"]
-    assert config == config_of(chart)
-    assert files == {k: v for k, v in only(chart, "ConfigMap")["data"].items() if k != "tocsin.yml"}
-
-    def sizes(documents):
-        container = deploy_test.container_of(documents)
-        return (
-            container["resources"],
-            [a for a in container["args"] if "retention.size" in a],
-            only(documents, "StatefulSet")["spec"]["volumeClaimTemplates"],
-        )
-
-    assert sizes(overlay) == sizes(chart)
+def test_helm_discovery_role_is_bound_in_the_release_namespace():
+    documents = rendered("default", "--namespace=ops")
+    binding = only(documents, "ClusterRoleBinding")
+    account = only(documents, "ServiceAccount")["metadata"]["name"]
+    assert binding["subjects"] == [{"kind": "ServiceAccount", "name": account, "namespace": "ops"}]
+    assert binding["roleRef"]["name"] == only(documents, "ClusterRole")["metadata"]["name"]
 
 
 def test_kubernetes_alerts_fire_only_above_their_thresholds():
@@ -325,7 +306,7 @@ def start(container, files):
     return process, web
 
 
-@pytest.mark.parametrize("shape", [s for s in [*SHAPES, *OVERLAYS] if s != "sharded-bucket"])
+@pytest.mark.parametrize("shape", [s for s in SHAPES if s != "sharded-bucket"])
 def test_every_container_starts_with_its_arguments(shape):
     """The variant `roles` includes all containers of `sharded-bucket`."""
     documents = rendered(shape)

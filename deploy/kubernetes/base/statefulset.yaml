@@ -37,7 +37,7 @@ spec:
                   app.kubernetes.io/name: tocsin
       containers:
       - name: tocsin
-        image: tocsin:latest
+        image: tocsin:0.1.0
         imagePullPolicy: IfNotPresent
         args:
         - --config.file=/etc/tocsin/tocsin.yml

@@ -10,4 +10,3 @@ tocsin --config.file=my-tocsin/tocsin.yml --config.check
 kubectl kustomize my-tocsin >manifests
 grep 'image: registry.example.com/tocsin:0.1.0' manifests
 grep my-webhook manifests
-grep 'job_name: kubelet' manifests

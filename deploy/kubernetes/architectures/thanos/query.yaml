@@ -27,7 +27,7 @@ spec:
         - --endpoint=dns+thanos-store:10901
         - --store.sd-dns-interval=10s
         ports: [{ name: web, containerPort: 10902 }]
-        image: tocsin:latest
+        image: tocsin:0.1.0
         imagePullPolicy: IfNotPresent
         readinessProbe: { httpGet: { path: /-/ready, port: web }, periodSeconds: 5, timeoutSeconds: 5 }
         resources: { requests: { cpu: 10m, memory: 128Mi } }

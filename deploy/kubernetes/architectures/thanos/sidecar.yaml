@@ -14,7 +14,7 @@ spec:
         - --tsdb.path=/data
         - --objstore.config-file=/run/bucket/objstore.yml
         ports: [{ name: metrics, containerPort: 10902 }, { name: grpc, containerPort: 10901 }]
-        image: tocsin:latest
+        image: tocsin:0.1.0
         imagePullPolicy: IfNotPresent
         readinessProbe: { httpGet: { path: /-/ready, port: metrics }, periodSeconds: 5, timeoutSeconds: 5 }
         resources: { requests: { cpu: 10m, memory: 128Mi } }

@@ -27,7 +27,7 @@ spec:
         - --data-dir=/data
         - --objstore.config-file=/run/bucket/objstore.yml
         ports: [{ name: web, containerPort: 10902 }, { name: grpc, containerPort: 10901 }]
-        image: tocsin:latest
+        image: tocsin:0.1.0
         imagePullPolicy: IfNotPresent
         readinessProbe: { httpGet: { path: /-/ready, port: web }, periodSeconds: 5, timeoutSeconds: 5 }
         resources: { requests: { cpu: 10m, memory: 128Mi } }

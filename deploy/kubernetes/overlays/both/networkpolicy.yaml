@@ -1,1 +1,0 @@
-- { op: add, path: /spec/ingress/0/ports/-, value: { port: 10901, protocol: TCP } }
