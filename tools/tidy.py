@@ -89,7 +89,7 @@ TERM_EXEMPT = ("tests/conformance/data/", "tests/fuzz/corpus/", "tools/tidy.py")
 
 def tracked(*patterns):
     """Returns the files that git tracks or does not ignore, relative to the root."""
-    command = ["git", "ls-files", "-z", "-c", "-o", "--exclude-standard", *patterns]
+    command = [os.path.abspath(os.path.join(__file__, "..", "list-files")), "-z", *patterns]
     out = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
     return sorted(
         p for p in out.decode().split("\0") if p and os.path.isfile(os.path.join(ROOT, p))

@@ -101,6 +101,15 @@ def test_tidy_rejects_core_dumps(tmp_path, name, content, is_rejected):
     assert (code, name in out) == (0, is_rejected), err
 
 
+def test_files_are_listed_without_a_repository(tmp_path):
+    shutil.copy(os.path.join(ROOT, ".gitignore"), tmp_path)
+    for name in "src", "build":
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "a.c").touch()
+    assert run([ROOT + "/tools/list-files", "*.c"], cwd=tmp_path) == (0, "src/a.c\n", "")
+    assert not (tmp_path / ".git").exists()
+
+
 def test_workflows_pass_actionlint():
     path = f"{os.environ['PATH']}:{ROOT}/build/actionlint/bin"
     program = shutil.which("actionlint", path=path) or skip_missing("actionlint")

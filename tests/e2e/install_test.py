@@ -60,7 +60,7 @@ def test_http_server_passes_its_tests_on_debian_13():
     """Debian 13 has libmicrohttpd 1.0, whose request parser differs from that of Debian 12."""
     system = fresh("debian_13").copy()
     system.update()
-    tracked = run(["git", "-C", ROOT, "ls-files"]).stdout.splitlines()
+    tracked = run([ROOT + "/tools/list-files"], cwd=ROOT).stdout.splitlines()
     for name in tracked:
         os.makedirs(os.path.dirname(f"{system.root}/src/{name}"), exist_ok=True)
         shutil.copy(os.path.join(ROOT, name), f"{system.root}/src/{name}", follow_symlinks=False)

@@ -64,8 +64,6 @@ RULES = """groups: [{name: g, rules: [{alert: Seen, expr: 'up{job=~"gr.(ß|ss)e"
 def make(formats):
     if sanitized():
         pytest.skip("a build with sanitizers")
-    if run(["git", "-C", ROOT, "rev-parse"]).returncode != 0:
-        pytest.skip("needs git")
     if "web_ui='no'" in Path(BIN, "release.env").read_text("utf-8"):
         skip_missing("esbuild, which builds the web UI")
     require_program("patchelf")
