@@ -8,7 +8,8 @@ every other program. Seeds, recorded cases and linted files are reported on a li
 With --costs, the output begins with the programs that used the most CPU time.
 
 A cmocka or pytest program that reports no test has failed. If CI is set, a skipped test also
-fails, unless the reason is a missing optional program. The exit status is 1 if anything failed.
+fails, unless the reason is a missing optional program. If TOCSIN_REQUIRE_TOOLS is set, that reason
+fails for each program that ./dev installs. The exit status is 1 if anything failed.
 """
 
 import argparse
@@ -24,6 +25,8 @@ Result = collections.namedtuple("Result", "name status detail")
 CPU_TIME = re.compile(r"CPU seconds: (\S+) user, (\S+) system")
 COSTLIEST_PROGRAMS = 15
 EXPECTED_SKIP = "optional program is missing"
+# ./dev provides neither the programs that an option names nor features of the kernel.
+NOT_INSTALLABLE = re.compile(r"=PATH\)|cgroup|loop device")
 ITEMS_OF_SUITE = {"sim": "simulation seeds", "conformance": "recorded cases", "lint": "file checks"}
 
 
@@ -76,8 +79,14 @@ def program_results(directory, test):
     return results
 
 
+def is_accepted_skip(reason):
+    if EXPECTED_SKIP not in reason:
+        return not os.environ.get("CI")
+    return not os.environ.get("TOCSIN_REQUIRE_TOOLS") or bool(NOT_INSTALLABLE.search(reason))
+
+
 def reject_unexpected_skip(result):
-    if os.environ.get("CI") and result.status == "skipped" and EXPECTED_SKIP not in result.detail:
+    if result.status == "skipped" and not is_accepted_skip(result.detail):
         return Result(result.name, "failed", f"CI does not accept this skip: {result.detail}")
     return result
 

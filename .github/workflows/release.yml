@@ -10,6 +10,9 @@ on:
 permissions:
   contents: read
 
+env:
+  TOCSIN_REQUIRE_TOOLS: "1" # A missing tool fails the run instead of skipping its tests.
+
 jobs:
   test:
     uses: ./.github/workflows/test.yml
@@ -33,6 +36,11 @@ jobs:
     - uses: actions/checkout@v5
       with:
         persist-credentials: false
+    - name: Install micromamba, with which ./dev gets the tools that Debian lacks
+      uses: mamba-org/setup-micromamba@v2
+      with:
+        micromamba-binary-path: /usr/local/bin/micromamba
+        init-shell: none
     - name: Check that the tag matches the version in CMakeLists.txt
       if: github.ref_type == 'tag'
       run: grep -F "project(tocsin VERSION ${GITHUB_REF_NAME#v} " CMakeLists.txt

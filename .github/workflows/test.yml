@@ -17,6 +17,9 @@ on:
 permissions:
   contents: read
 
+env:
+  TOCSIN_REQUIRE_TOOLS: "1" # A missing tool fails the run instead of skipping its tests.
+
 jobs:
   gate:
     runs-on: ubuntu-24.04
@@ -25,14 +28,19 @@ jobs:
       image: debian:12
       options: --init --privileged # Some tests create namespaces and mounts.
     steps:
-    - name: Install Git
+    - name: Install Git, and systemd for the check of the unit
       run: |
         apt-get update
-        apt-get install --yes --no-install-recommends ca-certificates git
+        apt-get install --yes --no-install-recommends ca-certificates git systemd
         git config --system --add safe.directory "$GITHUB_WORKSPACE"
     - uses: actions/checkout@v5
       with:
         persist-credentials: false
+    - name: Install micromamba, with which ./dev gets the tools that Debian lacks
+      uses: mamba-org/setup-micromamba@v2
+      with:
+        micromamba-binary-path: /usr/local/bin/micromamba
+        init-shell: none
     - if: ${{ !inputs.all && github.event_name != 'schedule' }}
       run: .ci/run
     - if: ${{ inputs.all || github.event_name == 'schedule' }}
@@ -70,7 +78,7 @@ jobs:
         useradd --create-home tester
         echo 'tester ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/tester
         chown -R tester: .
-    - run: sudo --user=tester CI=true ./dev test
+    - run: sudo --user=tester CI=true TOCSIN_REQUIRE_TOOLS=1 ./dev test
     - uses: actions/upload-artifact@v6
       if: failure()
       with:

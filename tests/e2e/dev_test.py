@@ -110,6 +110,21 @@ def test_files_are_listed_without_a_repository(tmp_path):
     assert not (tmp_path / ".git").exists()
 
 
+@pytest.mark.parametrize(
+    "required, missing, code",
+    [("", "helm", 0), ("1", "helm", 1), ("1", "cortex (--cortex=PATH)", 0)],
+)
+def test_missing_tool_fails_the_run_if_tools_are_required(tmp_path, required, missing, code):
+    (tmp_path / "ctest-a.xml").write_text(
+        '<testsuite><testcase name="a" time="0" status="run"/><testcase name="b" time="0">'
+        f"<system-out>SKIP: optional program is missing: {missing}</system-out>"
+        "</testcase></testsuite>"
+    )
+    command = [sys.executable, ROOT + "/tools/test_summary.py", tmp_path]
+    result = run(command, env={"TOCSIN_REQUIRE_TOOLS": required})
+    assert result.returncode == code and missing in result.stdout, result
+
+
 def test_workflows_pass_actionlint():
     path = f"{os.environ['PATH']}:{ROOT}/build/actionlint/bin"
     program = shutil.which("actionlint", path=path) or skip_missing("actionlint")
