@@ -1,5 +1,5 @@
 # Builds the release files. For a version tag, it signs them and attaches them to a draft release,
-# which a maintainer reviews and publishes. It pushes nothing to a registry.
+# which a maintainer reviews and publishes. Only then does publish.yml push to the registry.
 name: Release
 
 on:

@@ -542,3 +542,67 @@ def test_image_layer_works_as_a_root(name_server):
     _, layer = read_image(*artifacts("image", f"{NATIVE}.oci.tar"))
     subprocess.run(["tar", "-xzC", system.root], input=layer, check=True)
     check_alerting(system, "/usr/bin/tocsin", name_server)
+
+
+def with_both_architectures(source):
+    """Copies a release. A relabeled native image replaces each one that was not cross-compiled."""
+    directory = Path(shutil.copytree(source, scratch() + "/dist"))
+    (other,) = set(PROCESSORS) - {NATIVE}
+    for native in list(directory.glob(f"*-{NATIVE}*.oci.tar")):
+        name, layout = native.name.replace(NATIVE, other), scratch()
+        if name in sums(directory):
+            continue
+        output_of("skopeo", "copy", f"oci-archive:{native}", f"oci:{layout}:image")
+        output_of("umoci", "config", f"--image={layout}:image", f"--architecture={other}")
+        output_of("tar", "-cf", directory / name, "-C", layout, ".")
+        checksum = output_of("sha256sum", name, cwd=directory)
+        (directory / "SHA256SUMS").write_text(sums(directory) + checksum)
+    return directory
+
+
+def start_registry():
+    """Starts an empty container registry on loopback, and returns its port."""
+    port, config = free_port(), Path(scratch(), "config.yml")
+    config.write_text(
+        f"version: 0.1\nhttp: {{addr: '127.0.0.1:{port}'}}\n"
+        f"storage: {{filesystem: {{rootdirectory: {scratch()}}}}}\n"
+    )
+    Process([require_program("docker-registry"), "serve", config], name="registry")
+    wait_for("the registry", lambda: call(port, "GET", "/v2/").status == 200)
+    return port
+
+
+@pytest.mark.long
+def test_published_images_and_chart_can_be_pulled(monkeypatch):
+    for tools in "helm/bin", "registry/usr/bin":
+        monkeypatch.setenv("PATH", f"{ROOT}/build/{tools}", prepend=os.pathsep)
+    for program in "helm", "skopeo", "umoci":
+        require_program(program)
+    port, directory = start_registry(), with_both_architectures(release("image"))
+    version = re.search(r"tocsin-(\S+)\.tgz", sums(directory))[1]
+
+    # The name of a GitHub repository may have capitals, but that of an image must not.
+    repository = f"127.0.0.1:{port}/owner/tocsin"
+    publish = [ROOT + "/tools/publish", "--plain-http", directory, repository.upper()]
+
+    # A file that differs from its checksum stops the script before it pushes anything.
+    damaged = next(directory.glob(f"tocsin-{version}-*-prometheus.oci.tar"))
+    size = damaged.stat().st_size
+    os.truncate(damaged, size + 1)
+    assert run(publish).returncode != 0
+    assert get_json(port, "/v2/_catalog")["repositories"] == []
+    os.truncate(damaged, size)
+
+    output_of(*publish)
+    for suffix, program in ("", "alertmanager"), ("-prometheus", "prometheus"):
+        for architecture in PROCESSORS:
+            image, pulled = f"docker://{repository}:{version}{suffix}", f"dir:{scratch()}"
+            options = [f"--override-arch={architecture}", "--src-tls-verify=false"]
+            output_of("skopeo", "copy", *options, image, pulled)
+            config = json.loads(output_of("skopeo", "inspect", "--config", pulled))
+            assert config["architecture"] == architecture
+            assert config["config"]["Entrypoint"] == [f"/bin/{program}"]
+
+    code, out, err = run_helm("template", "--plain-http", f"oci://{repository}/charts/tocsin")
+    assert code == 0, err
+    assert set(re.findall(r"image: (\S+)", out)) == {f"{repository}:{version}"}
