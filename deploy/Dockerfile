@@ -1,4 +1,4 @@
-# Build: docker build -f deploy/Dockerfile -t tocsin .
+# Build: docker build -f deploy/Dockerfile -t tocsin:0.1.0 .
 # On Debian 12, ./dev release creates the same images without a container engine.
 FROM debian:12-slim AS build
 WORKDIR /src
@@ -9,7 +9,7 @@ RUN apt-get update -qq && apt-get upgrade -y -qq && ./dev setup build \
 COPY . .
 ARG REVISION=unknown
 RUN cmake -S . -B build/image -G Ninja -DBUILD_TESTING=OFF -DTOCSIN_UI=ON -DTOCSIN_COMMIT=$REVISION \
-    && ninja --quiet -C build/image tocsin
+    && ninja -C build/image tocsin
 RUN tools/image-root build/image /debug busybox && cp build/image/tocsin /debug/usr/bin/
 # Use --build-arg TOOLS= to build an image without a shell.
 ARG TOOLS=busybox

@@ -55,8 +55,7 @@ def test_unsupported_system_gets_advice_before_any_work(tmp_path, system, reason
     code, out, err = run_dev(tmp_path, system, command)
     assert (code, out) == (2, "")
     assert reason in err
-    assert "debian:12" in err
-    assert f"/dev {command}'" in err
+    assert {"run": 'deploy/compose/compose.yaml" up', "test": "/dev test'"}[command] in err
     assert not (tmp_path / "build").exists()
 
 

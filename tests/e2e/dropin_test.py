@@ -198,13 +198,19 @@ def test_docker_compose_services_run_with_tocsin_images():
     directory = os.path.join(ROOT, "deploy", "compose")
     with open(directory + "/compose.yaml", encoding="utf-8") as file:
         services = yaml.safe_load(file)["services"]
-    assert run([TOCSINCTL, "check-config", directory + "/config/tocsin.yml"]).returncode == 0
+    assert run([TOCSINCTL, "check", directory + "/config/tocsin.yml"]).returncode == 0
+    del services["receiver"]  # image_test.py runs the whole example.
+    assert all(port.startswith("127.0.0.1:") for s in services.values() for port in s["ports"])
     assert list(services) == ["tocsin-0", "tocsin-1", "tocsin-2"]
     assert len({service["volumes"][1] for service in services.values()}) == 3
 
     first = services["tocsin-0"]
     assert all(service["command"] == first["command"] for service in services.values())
     config_mount, data_mount = (volume.split(":")[1] for volume in first["volumes"])
+
+    # The test's configuration has only the alerting sections.
+    of_metrics = ("--storage.tsdb.", "--grpc-", "--query.")
+    flags = [flag for flag in first["command"] if not flag.startswith(of_metrics)]
     workload = Workload(
         name="tocsin",
         service=None,
@@ -212,7 +218,7 @@ def test_docker_compose_services_run_with_tocsin_images():
         volume=data_mount,
         fs_group=False,
         config=config_mount + "/tocsin.yml",
-        argv=["/bin/alertmanager", *first["command"]],
+        argv=["/bin/alertmanager", *flags],
     )
     life_of_a_cluster(workload, first["healthcheck"]["test"][1:])
 

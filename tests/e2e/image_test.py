@@ -83,7 +83,6 @@ def builder():
         "build",
         "-f",
         "deploy/Dockerfile",
-        "--ignorefile=deploy/Dockerfile.dockerignore",
         "--format=docker",
         "--pull=never",
         "--isolation=chroot",
@@ -137,7 +136,7 @@ def container(tag, port, *options):
 @in_private_namespaces
 def test_dockerfile_builds_a_small_working_image():
     for tag, port, tool in (
-        (image("tocsin"), 9093, "amtool"),
+        (image("tocsin:0.1.0"), 9093, "amtool"),
         (image("tocsin:prometheus", "--target=prometheus"), 9090, "promtool"),
     ):
         output = json.loads(podman("inspect", tag))[0]
@@ -152,7 +151,7 @@ def test_dockerfile_builds_a_small_working_image():
 
 @in_private_namespaces
 def test_documented_compose_file_notifies_and_keeps_silences():
-    image("tocsin")
+    image("tocsin:0.1.0")
     with contextlib.closing(Network(NET, 1)) as net:
         project, sink = System(scratch()), Sink(host=NET + ".1")
         project.write(
@@ -198,6 +197,30 @@ def test_documented_compose_file_notifies_and_keeps_silences():
         finally:
             compose("down")
             podman("volume", "rm", "--force", "page_data")
+
+
+@in_private_namespaces
+def test_compose_cluster_notifies_once_and_reports_a_killed_replica():
+    image("tocsin:0.1.0")
+    with contextlib.closing(Network(NET, 1)) as net:
+        on_host = functools.partial(must, cwd=ROOT, preexec_fn=lambda: enter(net.spaces[0]))
+        compose = functools.partial(
+            on_host, "podman-compose", "-p", "example", "-f", "deploy/compose/compose.yaml"
+        )
+
+        def notified(name):
+            output = podman("logs", "example_receiver_1")
+            return output.count(f'NOTIFICATION  firing  alertname="{name}"')
+
+        try:
+            compose("up", "--detach")
+            wait_for("the first notification", lambda: notified("Welcome"), deadline=120, every=2)
+            assert not notified("ReplicaDown")
+            on_host("podman", "kill", "tocsin-1")
+            wait_for("the second one", lambda: notified("ReplicaDown"), deadline=120, every=2)
+            assert notified("Welcome") == 1
+        finally:
+            compose("down", "--volumes")
 
 
 @in_private_namespaces
