@@ -123,6 +123,8 @@ def roll_back(release):
 @pytest.mark.parametrize("kind", MISTAKES)
 def test_mistake_fails_the_upgrade_and_loses_no_incident(exporter, release, kind):
     mistake, named = MISTAKES[kind]
+    if kind == "job":
+        release.expected_crashes = ["scrape timeout greater", 'metrics process .* code 1"']
     release.kubectl("cp", exporter, "shop:/tmp/exporter")
     release.kubectl("expose", "pod/shop", "--name=exporter", "--port=9100")
     release.deploy(values())
@@ -133,7 +135,7 @@ def test_mistake_fails_the_upgrade_and_loses_no_incident(exporter, release, kind
     fail_without_hook(release, mistake)
     roll_back(release)
 
-    # The new pod 0 has the old revision with the new files, so the rollback does not replace it.
+    # A node upgrade may delete another pod meanwhile, which then gets the mistake too.
     fail_without_hook(release, mistake)
     release.kubectl("delete", "pod", "tocsin-0")
     wait_for("a new pod", lambda: release.get("pod/tocsin-0")["status"]["phase"] == "Running")

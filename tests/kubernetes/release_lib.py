@@ -14,7 +14,7 @@ import urllib.parse
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.append(os.path.join(HERE, "..", "e2e"))
-from crash_lib import CRASH_SIGNALS, find_crashes  # noqa: E402
+from crash_lib import CRASH_SIGNALS, find_crashes, without_expected  # noqa: E402
 
 HELM = os.path.join(HERE, "..", "..", "deploy", "helm")
 DEADLINE_S = 600
@@ -60,6 +60,7 @@ class Release:
         self.image = image
         self.namespace = "tocsin-test-" + secrets.token_hex(4)
         self.token = None
+        self.expected_crashes = []  # Regular expressions for log lines.
 
     def run(self, program, *arguments, stdin=""):
         # These variables could redirect kubectl or helm to another cluster.
@@ -121,7 +122,7 @@ class Release:
                 for run in [[], ["--previous"]] if container["restartCount"] else [[]]:
                     with contextlib.suppress(CommandError):  # It may be starting or gone.
                         log = self.kubectl("logs", name, "--container", container["name"], *run)
-                        assert not find_crashes(log), name
+                        assert not without_expected(find_crashes(log), self.expected_crashes), name
 
     def describe(self):
         """Returns the state of the pods and the end of their logs, for a failure report."""
