@@ -6,13 +6,14 @@ The cluster needs a default storage class. Expected values come from docs/instal
 import collections
 import hashlib
 import json
+import pathlib
 import re
 import time
 import urllib.parse
 
 import pytest
 
-from release_lib import WEBHOOK, CommandError, create_silence, wait_for
+from release_lib import HERE, WEBHOOK, CommandError, create_silence, wait_for
 
 # Each alert of the stream is a group of its own, and the flood is not delivered.
 FAST_ROUTE = {
@@ -41,6 +42,23 @@ def wait_for_silence(release, silence_id):
             f"the silence on {host}",
             lambda host=host: release.request(host + ":9093", "/api/v2/silence/" + silence_id),
         )
+
+
+def test_first_values_of_the_manual_notify_a_url_from_a_secret(release, tmp_path):
+    page = pathlib.Path(HERE, "../../docs/install/helm.md").read_text("utf-8")
+    (tmp_path / "values.yaml").write_text(re.search(r"```yaml\n(.*?)```", page, re.S)[1])
+    values = f"--values={tmp_path}/values.yaml"
+    release.upgrade({}, values)
+
+    # The absent secret must not stop the hook, which runs for an upgrade.
+    release.upgrade({}, values)
+
+    url = WEBHOOK["webhook_configs"][0]["url"]
+    release.kubectl("create", "secret", "generic", "webhook", f"--from-literal=url={url}")
+    wait_for("the notification", lambda: release.notified("Welcome"))
+    release.helm("test", "tocsin")
+    wait_for_duplicates(release)
+    assert len(release.notified("Welcome")) == 1
 
 
 def test_default_installation_scrapes_everything_and_notifies_once(release):
