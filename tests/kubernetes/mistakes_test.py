@@ -56,7 +56,6 @@ def values(scrape_timeout="10s", expression="incident == 1", receiver="webhook",
             "team.tmpl": '{{ define "team" }}' + action + "{{ end }}",
         },
         "server": {"discovery": False},
-        "resources": {"requests": {"cpu": "10m"}},
     }
 
 
