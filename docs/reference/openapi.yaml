@@ -88,7 +88,7 @@ paths:
   /why:
     get:
       summary: Explain whether an alert was notified.
-      description: Explains up to three matching alerts. If none is known, it explains how these labels would be routed.
+      description: Explains up to three matching alerts. If none is known, it explains how these labels would be routed. A fingerprint can replace the filter.
       parameters:
       - $ref: "#/components/parameters/requiredFilter"
       - $ref: "#/components/parameters/fingerprint"
@@ -110,9 +110,9 @@ paths:
       - {name: from, in: query, description: The start of the period., schema: {$ref: "#/components/schemas/Time"}}
       - {name: to, in: query, description: The end of the period., schema: {$ref: "#/components/schemas/Time"}}
       - {name: receiver, in: query, description: A receiver name. The outcome is then that at this receiver., schema: {type: string}}
-      - {name: outcome, in: query, description: "Outcomes, separated by commas.", schema: {type: string}}
-      - {name: failed, in: query, description: Return only incidents whose last attempt at an integration failed., schema: {type: boolean, default: false}}
-      - {name: fold, in: query, description: Only count the incidents that ended before their first flush., schema: {type: boolean, default: false}}
+      - {name: outcome, in: query, description: "Outcomes, separated by commas. With notified, a notification must be within the period.", schema: {type: string}}
+      - {name: failed, in: query, description: Return only incidents with a failed attempt., schema: {type: boolean, default: false}}
+      - {name: search, in: query, description: Words that must each occur in a label or a retained annotation., schema: {type: string}}
       - {name: cursor, in: query, description: The value of next from the previous page., schema: {type: string}}
       responses:
         "200":
@@ -121,11 +121,10 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [incidents, total, folded]
+                required: [incidents, total]
                 properties:
                   incidents: {type: array, items: {$ref: "#/components/schemas/IncidentRecord"}}
                   total: {type: integer, description: The incidents on all pages.}
-                  folded: {type: integer, description: The incidents that fold has left out.}
                   next: {type: string, description: The cursor of the next page. Absent on the last one.}
                   warnings: {$ref: "#/components/schemas/HistoryWarnings"}
         "400": {$ref: "#/components/responses/Error"}
@@ -960,12 +959,12 @@ components:
       required: [receiver, outcome]
       properties:
         receiver: {type: string, description: The receiver and its integration.}
-        outcome: {type: string, enum: [notified, muted, missed, unknown, waiting]}
+        outcome: {type: string, enum: [notified, muted, brief, missed, unknown, waiting]}
         notifiedAt: {$ref: "#/components/schemas/Time", description: The first notification.}
         reason: {type: string, description: For any outcome but notified.}
         kind: {type: string, enum: [escalation, fallback]}
         lastSentAt: {$ref: "#/components/schemas/Time", description: The last further notification in the period that had the alert as firing.}
-        failedAt: {$ref: "#/components/schemas/Time", description: "After a notification, the last attempt in the period if it failed."}
+        failedAt: {$ref: "#/components/schemas/Time", description: "If it was notified, the start of the last run of failures in the period."}
         error: {type: string}
 
     IncidentRecord:
@@ -974,13 +973,12 @@ components:
       required: [receiver, outcome, beganAt, deliveries]
       properties:
         receiver: {type: string}
-        outcome: {type: string, enum: [notified, muted, missed, unknown, waiting]}
+        outcome: {type: string, enum: [notified, muted, brief, missed, unknown, waiting]}
         notifiedAt: {$ref: "#/components/schemas/Time"}
         reason: {type: string}
         beganAt: {$ref: "#/components/schemas/Time"}
         endedAt: {$ref: "#/components/schemas/Time"}
         firing: {type: boolean, description: "The incident is open. Without this and endedAt, its end is unknown."}
-        nextBeganAt: {$ref: "#/components/schemas/Time", description: The start of the alert's next incident. Only in /history.}
         name: {type: string, description: Only in /history.}
         deliveries: {type: array, items: {$ref: "#/components/schemas/IncidentDelivery"}}
         fingerprint: {$ref: "#/components/schemas/ID", description: Only in /history.}
@@ -1013,7 +1011,7 @@ components:
 
     Explanation:
       type: object
-      required: [summary, labels, steps]
+      required: [summary, labels, steps, timeline]
       properties:
         incident: {$ref: "#/components/schemas/IncidentRecord", description: Present once the alert is notified or has ended.}
         notFound: {type: boolean, description: "No alert, rule or event matches."}
@@ -1021,6 +1019,20 @@ components:
         similarName: {type: string, description: A current alert name that the filter may have meant.}
         summary: {type: string}
         labels: {$ref: "#/components/schemas/Labels"}
+        annotations: {$ref: "#/components/schemas/Labels", description: "For the alert's last incident, while the alert is stored."}
+        timeline:
+          type: array
+          description: What happened to the incident, oldest first. Consecutive failures or repeats at one integration share an entry.
+          items:
+            type: object
+            required: [at, event, text]
+            properties:
+              at: {$ref: "#/components/schemas/Time"}
+              event:
+                type: string
+                enum: [started, muted, failing, notified, escalated, repeated, duplicate, incomplete, acknowledged, ack removed,
+                       resolved, resolution, brief, missed, unknown, omitted]
+              text: {type: string}
         steps:
           type: array
           items:

@@ -145,6 +145,13 @@ static bool is_location(struct str name)
     return str_eq(name, STR("namespace")) || str_is_one_of(name, cluster_labels);
 }
 
+struct str naming_alert_with_severity(struct arena *arena, struct labels labels)
+{
+    const struct str name = naming_alert_text(arena, labels);
+    const struct str severity = labels_get(labels, STR("severity"));
+    return severity.n ? arena_printf(arena, "%.*s (%.*s)", STR_ARG(name), STR_ARG(severity)) : name;
+}
+
 bool naming_shows_label(const struct ranked_labels *ranked, struct str name)
 {
     for (size_t i = 0; i < ranked->scrape_start; i++)

@@ -24,6 +24,9 @@ struct ranked_labels naming_rank_labels(struct arena *arena, struct labels label
  * the arena. It is never empty. Label values are neither escaped nor shortened. */
 struct str naming_alert_text(struct arena *arena, struct labels labels);
 
+/* Like naming_alert_text(), followed by the severity in parentheses if the alert has one. */
+struct str naming_alert_with_severity(struct arena *arena, struct labels labels);
+
 /* Returns true if naming_alert_text() shows the value of this label. `ranked` must be the result of
  * naming_rank_labels() for the alert. */
 bool naming_shows_label(const struct ranked_labels *ranked, struct str name);

@@ -15,8 +15,8 @@ static const double delay_bounds[] = { 1, 5, 15, 35, 60, 120, 300, 360, 600, 180
 
 const struct metric_desc outcome_metrics[] = {
     METRIC_VEC(COUNTER, struct outcome_stats, incidents, "tocsin_incidents_total",
-               "Incidents by their outcome at an integration: notified, muted, missed or unknown. "
-               "A delivery by any replica counts.",
+               "Incidents by their outcome at an integration: notified, muted, brief, missed or "
+               "unknown. A delivery by any replica counts.",
                "receiver,integration,outcome"),
     METRIC_VEC(COUNTER, struct outcome_stats, undelivered, "tocsin_incidents_undelivered_total",
                "Incidents that ended while their delivery to an integration was failing.",

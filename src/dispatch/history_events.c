@@ -21,18 +21,16 @@ void dispatch_set_history(struct dispatch *dispatcher, struct history *history)
 }
 
 /* Returns a description of what mutes the alert, in dispatcher->text, or an empty string if nothing
- * does any more. Sets *since to the earliest time at which the muting can have begun. */
+ * does any more. */
 static struct str describe_mute(struct dispatch *dispatcher, const struct group *group,
-                                struct alert_slot *slot, struct wire_time *since)
+                                struct alert_slot *slot)
 {
     fingerprint source;
     struct str id;
-    *since = slot->value->starts_at;
     buf_reset(&dispatcher->text);
 
     if (silencer_query_cached(dispatcher->silencer, dispatcher->wall, slot, &id, /*ids_max=*/1)) {
         const struct silence *silence = silencer_get(dispatcher->silencer, id);
-        *since = silence->starts_at;
         buf_printf(&dispatcher->text, "by silence %.*s of %.*s", STR_ARG(id),
                    STR_ARG(silence->created_by));
     } else if (inhibitor_query(dispatcher->inhibitor, dispatcher->wall, slot, &source)) {
@@ -40,7 +38,8 @@ static struct str describe_mute(struct dispatch *dispatcher, const struct group 
         ASSERT(by); /* The inhibitor holds a reference. */
         buf_c(&dispatcher->text, "by an inhibition rule, because of ");
         struct arena *arena = &dispatcher->scratch;
-        buf_str(&dispatcher->text, naming_alert_text(arena, alert_labels(by->value, arena)));
+        buf_str(&dispatcher->text,
+                naming_alert_with_severity(arena, alert_labels(by->value, arena)));
     } else if (group->muted_by_count) {
         buf_printf(&dispatcher->text, "for %.*s by the time interval %.*s",
                    STR_ARG(group->route->receiver), STR_ARG(group->muted_by[0]));
@@ -97,6 +96,7 @@ void dispatch_history_flush_started(struct dispatch *dispatcher, const struct no
 void dispatch_history_flush_done(struct dispatch *dispatcher, const struct group *group,
                                  const struct notify_alert *alerts, size_t n)
 {
+    const int64_t flush_age_ms = wire_time_to_ms(dispatcher->wall) - group->checked_at;
     size_t muted = 0;
     for (size_t i = 0; dispatcher->history && i < n; i++) {
         struct alert_slot *slot = alerts[i].slot;
@@ -122,14 +122,11 @@ void dispatch_history_flush_done(struct dispatch *dispatcher, const struct group
             continue;
         muted++;
 
-        struct wire_time since;
-        struct str by = describe_mute(dispatcher, group, slot, &since);
+        struct str by = describe_mute(dispatcher, group, slot);
         if (by.n)
-            add_alert_event(
-                dispatcher, slot,
-                (struct history_event){
-                    .kind = HISTORY_MUTED,
-                    .text = by,
-                    .seconds = (double)wire_time_sub_ns(dispatcher->wall, since) / 1e9 });
+            add_alert_event(dispatcher, slot,
+                            (struct history_event){ .kind = HISTORY_MUTED,
+                                                    .text = by,
+                                                    .seconds = (double)flush_age_ms / 1000 });
     }
 }

@@ -22,7 +22,7 @@ static const struct {
     [REASON_DISCARDED] = { OUTCOME_MUTED, "its route has a receiver without integrations" },
     [REASON_NO_RECEIVER] = { OUTCOME_MISSED, "the alert reached only the default receiver, which "
                                              "has no integration" },
-    [REASON_NO_FLUSH] = { OUTCOME_MISSED, "the alert ended before the next flush of its group" },
+    [REASON_NO_FLUSH] = { OUTCOME_BRIEF, "the alert ended before the next flush of its group" },
     [REASON_WAITING] = { OUTCOME_MISSED, "the alert ended while its notification was waiting" },
     [REASON_BEHIND_FAILURE] = { OUTCOME_MISSED,
                                 "an earlier notification of its group was failing" },
@@ -46,7 +46,8 @@ static const struct {
 
 struct str outcome_name(enum outcome outcome)
 {
-    static const char *const names[OUTCOMES] = { "notified", "muted", "missed", "unknown" };
+    static const char *const names[OUTCOMES] = { "notified", "muted", "missed", "unknown",
+                                                 "brief" };
     return str_c(names[outcome]);
 }
 
@@ -61,6 +62,12 @@ bool outcome_reason_is_failure(enum outcome_reason reason)
            reason == REASON_UNANSWERED;
 }
 
+bool outcome_reason_is_defect(enum outcome_reason reason)
+{
+    return reason == REASON_TOO_LONG || reason == REASON_REDIRECTED ||
+           reason == REASON_TEMPLATE_ERROR;
+}
+
 const char *outcome_gap_text(enum outcome_gap gap)
 {
     static const char *const texts[OUTCOME_GAPS] = {
@@ -69,6 +76,11 @@ const char *outcome_gap_text(enum outcome_gap gap)
         [GAP_IN_PROGRESS] = "a replica may still have been delivering it",
     };
     return texts[gap];
+}
+
+bool destination_eq(const struct destination_name *a, const struct destination_name *b)
+{
+    return str_eq(a->integration, b->integration) && str_eq(a->derivation, b->derivation);
 }
 
 uint64_t destination_id(struct destination_name name)
@@ -96,11 +108,9 @@ struct str destination_receiver(struct str integration)
 struct incident_delivery *incident_find(const struct incident_record *record,
                                         const struct destination_name *to)
 {
-    for (size_t i = 0; i < record->deliveries_count; i++) {
-        const struct destination_name *name = record->deliveries[i].to;
-        if (str_eq(name->integration, to->integration) && str_eq(name->derivation, to->derivation))
+    for (size_t i = 0; i < record->deliveries_count; i++)
+        if (destination_eq(record->deliveries[i].to, to))
             return &record->deliveries[i];
-    }
     return NULL;
 }
 
@@ -132,12 +142,17 @@ static bool gap_matters(enum outcome_gap gap, enum outcome_reason reason)
         return false;
     if (reasons[reason].outcome == OUTCOME_MUTED)
         return gap == GAP_BEFORE_RECORDS;
-    return reasons[reason].outcome == OUTCOME_MISSED && gap != GAP_NONE;
+    return (reasons[reason].outcome == OUTCOME_MISSED ||
+            reasons[reason].outcome == OUTCOME_BRIEF) &&
+           gap != GAP_NONE;
 }
 
 enum outcome incident_outcome(const struct incident_record *record,
                               const struct incident_delivery *delivery)
 {
+    /* In a cluster, every brief incident has this gap for minutes. Only its reason states that. */
+    if (delivery->reason == REASON_NO_FLUSH && record->gap == GAP_IN_PROGRESS)
+        return OUTCOME_BRIEF;
     if (gap_matters(record->gap, delivery->reason))
         return OUTCOME_UNKNOWN;
     return reasons[delivery->reason].outcome;
@@ -205,8 +220,8 @@ static bool take_time(struct str *rest, wall_ms now, wall_ms *time)
     return true;
 }
 
-void incident_add_to_history(struct history *history, wall_ms now,
-                             const struct incident_record *record)
+void incident_to_events(const struct incident_record *record, wall_ms now, history_event_fn *visit,
+                        void *arg)
 {
     struct buf list = { 0 };
     buf_be64(&list, record->fp);
@@ -227,12 +242,26 @@ void incident_add_to_history(struct history *history, wall_ms now,
             write_text(&list, delivery->error ? str_c(delivery->error) : STR_EMPTY);
         }
         if ((i + 1) % EVENT_DELIVERIES_MAX == 0 || i + 1 == record->deliveries_count) {
-            history_add(history, &(struct history_event){
-                                     .kind = HISTORY_OUTCOME, .at = now, .list = buf_view(&list) });
+            visit(arg, &(struct history_event){ .kind = HISTORY_OUTCOME,
+                                                .at = now,
+                                                .seconds = (double)(now - record->began_at) / 1000,
+                                                .list = buf_view(&list) });
             buf_truncate(&list, header_bytes);
         }
     }
     buf_deinit(&list);
+}
+
+static bool add_event(void *history, const struct history_event *event)
+{
+    history_add(history, event);
+    return true;
+}
+
+void incident_add_to_history(struct history *history, wall_ms now,
+                             const struct incident_record *record)
+{
+    incident_to_events(record, now, add_event, history);
 }
 
 static bool take_delivery(struct str *rest, wall_ms now, struct arena *arena,

@@ -10,7 +10,14 @@
 #include "base/map.h"
 #include "base/metric.h"
 
-enum outcome { OUTCOME_NOTIFIED, OUTCOME_MUTED, OUTCOME_MISSED, OUTCOME_UNKNOWN, OUTCOMES };
+enum outcome {
+    OUTCOME_NOTIFIED,
+    OUTCOME_MUTED,
+    OUTCOME_MISSED,
+    OUTCOME_UNKNOWN,
+    OUTCOME_BRIEF, /* The incident ended before its first flush. */
+    OUTCOMES
+};
 
 /* Returns the name of an outcome in the API and in metrics. */
 struct str outcome_name(enum outcome outcome);
@@ -44,6 +51,9 @@ const char *outcome_reason_text(enum outcome_reason reason);
 /* Returns true if the reason is that attempts have failed. */
 bool outcome_reason_is_failure(enum outcome_reason reason);
 
+/* Returns true if the reason is that an accepted message may not have had the alert. */
+bool outcome_reason_is_defect(enum outcome_reason reason);
+
 /* Why a record may lack a notification. A merge keeps the lesser value. The history stores it. */
 enum outcome_gap { GAP_NONE, GAP_INTERRUPTED, GAP_BEFORE_RECORDS, GAP_IN_PROGRESS, OUTCOME_GAPS };
 
@@ -54,6 +64,9 @@ struct destination_name {
     struct str integration; /* Such as "pager/webhook[0]", or "pager/none[0]" if there is none. */
     struct str derivation;  /* See route_derivation_of_key(). */
 };
+
+/* Returns true if both names are those of one destination. */
+bool destination_eq(const struct destination_name *a, const struct destination_name *b);
 
 /* Returns a hash that identifies a destination. */
 uint64_t destination_id(struct destination_name name);
@@ -82,6 +95,7 @@ struct incident_record {
     uint32_t deliveries_count;
     enum outcome_gap gap;
     bool has_new_routes; /* The dispatcher has yet to add their destinations. */
+    bool is_shared;      /* A peer may have fetched it before it was settled. Not stored. */
     bool is_firing;      /* Set by dispatch_read_incident(). The history does not store it. */
     struct incident_record *older; /* The previous incident of the alert, or NULL. */
 };
@@ -121,6 +135,10 @@ bool incident_overlaps(const struct incident_record *a, const struct incident_re
  * may have been notified since then as another incident. */
 wall_ms incident_shown_start(const struct incident_record *record,
                              const struct incident_delivery *deciding);
+
+/* Encodes the record as one or more events of the time `now`, and calls `visit` with each. */
+void incident_to_events(const struct incident_record *record, wall_ms now, history_event_fn *visit,
+                        void *arg);
 
 /* Adds the record as an event of the time `now`, on the thread that owns the history. */
 void incident_add_to_history(struct history *history, wall_ms now,

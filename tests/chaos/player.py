@@ -464,14 +464,15 @@ class Player:
         """
         seconds = lambda text: datetime.datetime.fromisoformat(text).timestamp() - self.zero
         status, body = node.alerting.request(
-            "/api/v2/tocsin/history?outcome=missed,unknown&limit=5000"
+            "/api/v2/tocsin/history?outcome=brief,missed,unknown&limit=5000"
         )
         if status != 200:
             return None
         missed = [
             (
                 incident["labels"].get("id"),
-                incident["outcome"],
+                # A brief incident is not settled while its reason has this clause.
+                "unknown" if "may still have been" in incident["reason"] else incident["outcome"],
                 seconds(incident["beganAt"]),
                 seconds(incident["endedAt"]),
             )

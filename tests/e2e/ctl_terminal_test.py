@@ -200,6 +200,7 @@ def incidents():
     return [
         {
             "name": name,
+            "labels": {"severity": "critical"},
             "beganAt": "2030-01-31T03:10:00.000Z",
             "firing": True,
             "deliveries": [
@@ -232,6 +233,18 @@ def explanation():
         "summary": f"The alert was notified. It escalates to engineering-managers-europe at {at(1)}.",
         "labels": alerts()[2]["labels"],
         "steps": [{"step": step, "ok": ok, "text": text} for step, ok, text in steps],
+        "timeline": [
+            {
+                "at": "2030-01-31T03:10:00.000Z",
+                "event": "started",
+                "text": "the alert began to fire",
+            },
+            {
+                "at": "2030-01-31T03:10:30.000Z",
+                "event": "failing",
+                "text": "on-call/pagerduty[0]: attempts to send a notification began to fail: 503",
+            },
+        ],
     }
 
 

@@ -4,6 +4,7 @@ test did and what its receiver got.
 
 import json
 import pathlib
+import re
 import time
 
 from harness import (
@@ -74,15 +75,36 @@ def test_silenced_first_incident_is_explained_after_a_second_one():
 
     _, paged = ctl(server, "history", f"--start={between}").splitlines()
     assert paged.startswith("DiskFull on db1") and "firing  notified pager/webhook[0] at" in paged
-    assert f"silence {silence_id} of ann" in ctl(server, "why", "DiskFull").split("earlier")[1]
+    assert "was silenced" in ctl(server, "why", "DiskFull").split("earlier")[1]
 
     # The start that the list prints selects that incident.
     muted = ctl(server, "history", "--outcome=muted").splitlines()[1]
     name, summary, *_ = ctl(
-        server, "why", "DiskFull", "--time=" + muted.split("  ")[1]
+        server, "why", "DiskFull", "--time=" + re.split("  +", muted)[2]
     ).splitlines()
     assert name == "DiskFull on db1"
     assert "No notification was sent" in summary and silence_id in summary
+
+
+def test_ended_incident_has_its_error_severity_and_runbook():
+    """The first attempt fails. An event lists only 128 alerts, which excludes the last one here."""
+    sink = Sink(respond=lambda n, path, body: 503 if n == 0 else 200)
+    server = Server(CONFIG.replace("URL", sink.url).replace("group_wait: 0s", "group_wait: 1s"))
+    annotations = {"summary": "The disk is full.", "runbook_url": "https://wiki.example/disk"}
+    labels = [{"n": f"{n:03}", "severity": "critical"} for n in range(130)]
+    post_alerts(server.port, *[alert("DiskFull", own, annotations) for own in labels])
+    wait_for("the page", lambda: outcomes(server, "outcome=notified"), deadline=30, every=0.1)
+    post_alerts(
+        server.port, *[alert("DiskFull", own, annotations, ends=time.time()) for own in labels]
+    )
+
+    for matcher in "n=000", "n=129":
+        out = ctl(server, "why", matcher)
+        events = re.findall(r"^  [\d:]{8}  (\w+)", out, re.MULTILINE)
+        assert events[:4] == ["started", "failing", "notified", "resolved"], out
+        assert all(text in out for text in ["code 503", "(critical)", *annotations.values()]), out
+    row = ctl(server, "history", "--failed", "n=000")
+    assert "critical" in row and "after failing since" in row, row
 
 
 def test_corrected_route_does_not_explain_an_ended_incident():

@@ -49,7 +49,7 @@ def ctl(server, *arguments):
 
 
 def missed(server):
-    rows = get_json(server.port, "/api/v2/tocsin/history?outcome=missed,unknown")["incidents"]
+    rows = get_json(server.port, "/api/v2/tocsin/history?outcome=brief,missed,unknown")["incidents"]
     return sorted((row["labels"]["alertname"], row["outcome"]) for row in rows)
 
 
@@ -68,7 +68,7 @@ def post(servers, *names, **times):
 @pytest.mark.parametrize("first", ["tocsin", "am"])
 def test_missed_incidents_are_listed_on_every_replica(first):
     """Outage goes to a receiver that responds with 400, and Brief ends within its group_wait, so
-    both are missed. Delivered is notified. The first node is tocsin or Alertmanager."""
+    neither is sent. Delivered is notified. The first node is tocsin or Alertmanager."""
     sink, config = start_sink()
     cluster = Cluster(first, "tocsin", "tocsin", config=config)
     replicas = cluster.nodes if first == "tocsin" else cluster.nodes[1:]
@@ -87,15 +87,21 @@ def test_missed_incidents_are_listed_on_every_replica(first):
     post(cluster.nodes, "Brief")
     post(cluster.nodes, "Brief", "Outage", "Delivered", ends=time.time())
 
-    expected = [("Brief", "missed"), ("Outage", "missed")]
+    expected = [("Brief", "brief"), ("Outage", "missed")]
     for replica in replicas:
         wait_for("both outcomes", lambda r=replica: missed(r) == expected, deadline=120, every=0.5)
+        wait_for(
+            "the settled record",
+            lambda r=replica: counted(r, "pager", "brief") == 1,
+            deadline=60,
+            every=0.5,
+        )
         assert counted(replica, "down", "missed") == counted(replica, "pager", "notified") == 1
         out = ctl(replica, "alert", "history", "--missed")
-        assert "400" in out and "1 incident ended before the first flush" in out, out
+        assert "400" in out, out
         assert "Delivered" not in out and "Brief" not in out, out
         out = ctl(replica, "alert", "top")
-        assert "1 notified, 0 muted, 2 missed, 0 unknown" in out, out
+        assert "1 notified, 0 muted, 1 brief, 1 missed, 0 unknown" in out, out
 
     replica = replicas[-1]
     replica.stop()

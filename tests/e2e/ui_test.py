@@ -298,7 +298,7 @@ def test_ui_group_silence_leaves_other_critical_alerts_paging(fixture, browser):
 
     browser.open(server.port, "#/history")
     browser.press("summary", "A on " + hosts[0])
-    browser.find(".events li", "firing")
+    browser.find(".events li", "started")
     assert hosts[0][:8] not in browser.texts(".events a")
 
 
@@ -577,6 +577,13 @@ def test_ui_history_marks_notifications_with_several_alert_names(fixture, browse
     browser.press("button", "All")
     browser.see("14 incidents")
 
+    # The keyboard opens a row, and a plain word filters: Name1, and Name10 to Name13.
+    webdriver.ActionChains(browser.driver).send_keys("j", webdriver.Keys.ENTER).perform()
+    browser.find(".incident-timeline li", "notified")
+    browser.find("summary .severity", "warning")
+    browser.find("input[type=search]").send_keys("name1")
+    browser.see("5 incidents")
+
     # The field From changes the start of a period that precedes the history.
     browser.load(server.port, "#/history?to=2020-06-15T12:00:00Z")
     browser.find(".period-field input").send_keys(webdriver.Keys.ARROW_DOWN)
@@ -597,7 +604,7 @@ def test_ui_history_marks_notifications_with_several_alert_names(fixture, browse
     browser.press("a", "Name3")
     browser.see("1 incident")
     browser.press("summary", "Name3 on")
-    browser.find(".events li", "sent to")
+    browser.find(".events li", "was sent for 14 alerts")
     browser.press(".events a", "Why")
     browser.see("was notified at", "next flush")
 

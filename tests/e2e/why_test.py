@@ -107,6 +107,17 @@ def true_reason(port, name, words, host=""):
     )
 
 
+def timeline(port, name, event, host=""):
+    """Returns the entries of one kind in the alert's timeline."""
+    return [entry for entry in why(port, name, host)["timeline"] if entry["event"] == event]
+
+
+def wait_entry(port, name, event, host=""):
+    """Waits for an entry of this kind in the alert's timeline, and returns its text."""
+    entries = lambda: timeline(port, name, event, host)
+    return wait_for(f"{name}: {event}", entries, deadline=60, every=0.1)[0]["text"]
+
+
 def on_disk(s, text):
     """Waits until a history file of server `s` contains the bytes, and returns its path."""
 
@@ -296,7 +307,7 @@ def test_alert_groups_api_returns_304_for_matching_etag():
 
 
 def sent(port, name):
-    return [step["text"] for step in why(port, name)["steps"] if step["step"] == "sent"]
+    return [entry["at"] + entry["text"] for entry in timeline(port, name, "notified")]
 
 
 def test_alert_is_not_shown_as_notified_just_because_its_group_was():
@@ -312,7 +323,7 @@ def test_alert_is_not_shown_as_notified_just_because_its_group_was():
         alert("Source"),
     )
     true_reason(server.port, "Rare", "pager/webhook[0] was notified", "first")
-    assert "sent for 1 alert " in str(why(server.port, "Rare", "first"))
+    assert "sent for 1 alert'" in str(why(server.port, "Rare", "first"))
     assert "not notified yet" in str(why(server.port, "Rare", "quiet"))
 
     post_alerts(server.port, alert("Rare", {"host": "late"}))
@@ -343,7 +354,7 @@ def test_alert_history_keeps_muting_and_expiry_of_a_past_alert():
     true_reason(
         server.port,
         "Silenced",
-        f"The alert was muted by silence {id} of ann. No notification was sent",
+        f"fired: the alert was silenced. The alert was muted by silence {id} of ann.",
     )
 
     # Lapses is not posted again, so its expiry after 3 s must add an event by itself.
@@ -373,7 +384,7 @@ def test_past_notifications_are_not_explained_by_current_routes():
     post_alerts(server.port, host("over"), host("on"))
     true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"], "over")
     post_alerts(server.port, host("over", ends=time.time()))
-    true_reason(server.port, "ToNotify", "the resolution was sent", "over")
+    wait_entry(server.port, "ToNotify", "resolution", "over")
     notified = [e["text"] for e in events(server.port, "kind=notification&filter=host%3Dover")]
     assert "(1 resolved)" in notified[0] and "resolved" not in notified[-1], notified
 
@@ -381,7 +392,7 @@ def test_past_notifications_are_not_explained_by_current_routes():
     pathlib.Path(server.config_path).write_text(text.replace("Nowhere", "ToNotify"))
     assert call(server.port, "POST", "/-/reload").status == 200
     true_reason(server.port, "ToNotify", "pager/webhook[0] was notified", "over")
-    true_reason(server.port, "ToNotify", "no longer matches) was notified", "on")
+    true_reason(server.port, "ToNotify", "pager/webhook[0] was notified", "on")
 
 
 def test_each_alert_of_a_group_has_its_own_history():
@@ -404,12 +415,7 @@ def test_each_alert_of_a_group_has_its_own_history():
     # The receiver now rejects the notification that resolves a and repeats c.
     status[0] = 401
     post_alerts(server.port, host("a", ends=time.time()))
-    true_reason(
-        server.port,
-        "ToNotify",
-        "Z; an attempt to send the resolution failed",
-        "a",
-    )
+    assert "the resolution began to fail" in wait_entry(server.port, "ToNotify", "failing", "a")
     true_reason(server.port, "ToNotify", "it was notified of this alert earlier", "c")
 
 
@@ -432,7 +438,9 @@ def test_alert_omitted_from_notification_is_not_shown_as_notified():
         alert("Refused", {"host": "a"}, ends=time.time()),
         host("h129", ends=time.time()),
     )
-    true_reason(server.port, "Refused", "Z; no notification of the resolution", "a")
+    wait_entry(server.port, "Refused", "resolved", "a")
+    assert not timeline(server.port, "Refused", "resolution", "a")
+    assert timeline(server.port, "ToNotify", "notified", "h129")
     true_reason(server.port, "ToNotify", "Z. pager/webhook[0] was notified", "h129")
 
 
@@ -469,11 +477,7 @@ def test_restarted_replica_knows_when_an_alert_ended():
     post_alerts(here.port, alert("Missed", ends=time.time()))
     away.restart()
     for name in ("ToNotify", "Missed"):
-        wait_for(
-            "the sent resolution in the explanation",
-            lambda n=name: "Z; the resolution was sent" in why(away.port, n)["summary"],
-            deadline=60,
-        )
+        wait_entry(away.port, name, "resolution")
 
     # The summary starts with "The alert resolved at TIME."
     output = lambda: datetime.datetime.strptime(
@@ -564,11 +568,7 @@ def test_duplicate_notification_is_explained_by_a_partition():
         true_reason(server.port, "Rare", "pager/webhook[0] was notified")
     both = Server(text, cluster=addresses[2], extra=[f"--cluster.peer={a}" for a in addresses[:2]])
     post_alerts(both.port, alert("Rare"))
-    wait_for(
-        "the reason",
-        lambda: "duplicate" in [step["step"] for step in why(both.port, "Rare")["steps"]],
-        deadline=60,
-    )
+    wait_entry(both.port, "Rare", "duplicate")
 
 
 def test_alerts_are_counted_by_hour_route_and_cause_of_muting():
@@ -697,7 +697,7 @@ def test_inconsistent_or_missing_replicas_are_reported():
     )
 
 
-def test_explanation_names_acknowledgement_until_alert_resolves():
+def test_explanation_keeps_acknowledgement_of_resolved_alert():
     server = Server(config(strict_sink()))
     post_alerts(server.port, alert("ToNotify"))
     true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"])
@@ -721,6 +721,7 @@ def test_explanation_names_acknowledgement_until_alert_resolves():
         "the resolution", lambda: "The alert resolved at" in why(server.port, "ToNotify")["summary"]
     )
     assert "acknowledged" not in why(server.port, "ToNotify")["summary"]
+    assert "by ann" in wait_entry(server.port, "ToNotify", "acknowledged")
 
 
 def test_replica_that_never_joined_its_peers_is_reported():

@@ -28,6 +28,19 @@ def timestamp(unix_s):
     return datetime.datetime.fromtimestamp(unix_s, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
+def denies_page(result):
+    """Returns whether an incident or a delivery claims that nobody was notified. A brief one makes
+    no such claim while its reason states that a peer may be delivering it.
+    """
+    if result["outcome"] == "brief":
+        return "may still have been delivering" not in result["reason"]
+    return result["outcome"] in ("missed", "muted")
+
+
+def has_arrived(pages, at):
+    return any(page.at <= at + DATING_SLACK_S and at - page.at < 30 for page in pages)
+
+
 class Audit:
     def __init__(self, judge):
         self.judge = judge
@@ -56,8 +69,8 @@ class Audit:
         self.questions.append((time.time(), f"filter=namespace={name}", None))
 
     def check(self, replica, incident, labels, fingerprint):
-        """Compares a replica's record of an incident with what the receivers got. It must not say
-        "missed" or "muted" if a page arrived during the incident, and each webhook notification
+        """Compares a replica's record of an incident with what the receivers got. It must not deny
+        a page that arrived during the incident, and each webhook notification
         that it lists must have arrived at about that time. Without a fingerprint, only the overall
         outcome is checked.
         """
@@ -68,7 +81,7 @@ class Audit:
         pages = self.pages.get(fingerprint, [])
         details = f"{replica.name}: {labels} {incident}\nfirst page: {first_page}; {pages}"
 
-        if incident["outcome"] in ("missed", "muted") and began <= first_page <= ended:
+        if denies_page(incident) and began <= first_page <= ended:
             self.judge.fail("report", "a page is denied", details)
 
         # Check the deliveries to each receiver that has a webhook.
@@ -79,12 +92,25 @@ class Audit:
                 webhooks[receiver].append(delivery)
         for receiver, deliveries in webhooks.items():
             own = [page for page in pages if page.receiver == receiver]
-            is_denied = all(delivery["outcome"] in ("missed", "muted") for delivery in deliveries)
+            is_denied = all(denies_page(delivery) for delivery in deliveries)
             if is_denied and any(page.is_confirmed and began <= page.at <= ended for page in own):
                 self.judge.fail("report", "a delivery is denied", details)
             for at in [seconds(d["notifiedAt"]) for d in deliveries if "notifiedAt" in d]:
-                if not any(page.at <= at + DATING_SLACK_S and at - page.at < 30 for page in own):
+                if not has_arrived(own, at):
                     self.judge.fail("report", "a notification did not arrive", details)
+
+    def check_timeline(self, replica, answer, fingerprint):
+        """Checks that each webhook notification in a timeline arrived at about that time."""
+        for entry in answer["timeline"]:
+            receiver, _, integration = entry["text"].partition("/")
+            is_page = entry["event"] in ("notified", "escalated", "repeated", "duplicate")
+            if not is_page or not integration.startswith("webhook"):
+                continue
+            self.judge.count("audited timeline entries", entry["event"])
+            own = [page for page in self.pages.get(fingerprint, []) if page.receiver == receiver]
+            if not has_arrived(own, seconds(entry["at"])):
+                details = f"{replica.name}: {answer}\n{own}"
+                self.judge.fail("report", "a notification of a timeline did not arrive", details)
 
 
 @actor(every=1, mode="default")
@@ -100,6 +126,8 @@ def audit_explanations(deployment, rng):
         for answer in replica.json("reader", "GET", "/api/v2/tocsin/why?" + query) or []:
             if "incident" in answer:
                 audit.check(replica, answer["incident"], answer["labels"], fingerprint)
+            if fingerprint:
+                audit.check_timeline(replica, answer, fingerprint)
 
 
 @actor(every=10, mode="default")

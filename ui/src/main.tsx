@@ -175,7 +175,7 @@ function useKeyboardShortcuts() {
         prefixPressedAt = 0;
         if (target) navigate(target.href);
       } else if (e.key === "j" || e.key === "k") {
-        const all = [...document.querySelectorAll<HTMLElement>(".row .name")];
+        const all = [...document.querySelectorAll<HTMLElement>(".row .name, summary.incident-row")];
         const at = all.indexOf(document.activeElement as HTMLElement);
         all[Math.max(0, Math.min(all.length - 1, at + (e.key === "j" ? 1 : -1)))]?.focus();
       } else if (/^[aswx]$/.test(e.key)) {

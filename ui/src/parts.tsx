@@ -220,6 +220,11 @@ export const textsOf = (annotations: Labels) =>
     Boolean,
   );
 
+export const runbookOf = (annotations: Labels) =>
+  Object.entries(annotations).find(
+    ([name, value]) => /runbook|playbook/i.test(name) && isLink([name, value]),
+  )?.[1];
+
 /* Maps the value of a severity label to one of three styles. */
 export function severityStyle(severity: string) {
   if (/crit|page|error|emerg|high/i.test(severity)) return "critical";

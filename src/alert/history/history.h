@@ -46,11 +46,12 @@ enum history_kind {
     HISTORY_JOINED, /* text is the member's name, or its host if the name is generated. */
     HISTORY_LEFT,
     /* A flush omitted the alert for the first time. labels is set, text is the cause, and seconds
-     * is the longest that it can have been muted. */
+     * is the time since that flush began. */
     HISTORY_MUTED,
     /* A limit dropped `count` reports of alerts in the last `seconds`. */
     HISTORY_DROPPED = 10,
-    HISTORY_OUTCOME, /* What became of an incident. dispatch/outcomes.h encodes and decodes it. */
+    /* What became of an incident, as dispatch/outcomes.h encodes it. seconds is its age. */
+    HISTORY_OUTCOME,
     HISTORY_KINDS,
 };
 struct history_event {
@@ -88,7 +89,7 @@ enum history_part history_list_at(const struct history_event *event, size_t i, f
 bool history_list_is_complete(const struct history_event *event);
 enum history_part history_part_of(const struct history_event *event, fingerprint fp);
 
-/* Returns the time at which the event's alert started, ended, or may first have been muted. */
+/* Returns the time at which the event's alert started, ended, or was left out of a flush. */
 static inline wall_ms history_happened_at(const struct history_event *event)
 {
     return event->seconds * 1000 < (double)event->at ? event->at - (wall_ms)(event->seconds * 1000)

@@ -302,8 +302,8 @@ static void write_delivery(struct json_writer *w, const struct incident_record *
     buf_deinit(&reason);
 }
 
-/* Writes the attempts that have followed the first notification of a delivery. */
-static void write_later_attempts(struct json_writer *w, const struct incident_delivery *delivery,
+/* Writes the repeats and the failures of a delivery that was notified. */
+static void write_other_attempts(struct json_writer *w, const struct incident_delivery *delivery,
                                  const struct last_attempt *last)
 {
     /* The event of the first notification has a slightly later time than its record. */
@@ -338,7 +338,7 @@ void api_write_incident(struct json_writer *w, const struct incident_record *rec
         if (kind != ROUTE_CONFIGURED)
             jw_kv(w, STR("kind"), kind == ROUTE_FALLBACK ? STR("fallback") : STR("escalation"));
         if (attempts && delivery->notified_at)
-            write_later_attempts(w, delivery, &attempts[i]);
+            write_other_attempts(w, delivery, &attempts[i]);
         jw_object_end(w);
     }
     jw_array_end(w);

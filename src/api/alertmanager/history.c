@@ -22,8 +22,8 @@
 enum { LIMIT_DEFAULT = 100, ERROR_RUNES_MAX = 200 };
 
 static const struct str outcome_names[] = { STR_INIT("notified"), STR_INIT("muted"),
-                                            STR_INIT("missed"), STR_INIT("unknown"),
-                                            STR_INIT("waiting") };
+                                            STR_INIT("missed"),   STR_INIT("unknown"),
+                                            STR_INIT("brief"),    STR_INIT("waiting") };
 
 /* The key by which rows are sorted. It remains valid while incidents are added. */
 struct row_position {
@@ -37,8 +37,8 @@ struct row {
     const struct incident_delivery *deciding;
     wall_ms next_began_at; /* The start of the alert's next incident, or INT64_MAX. */
 
-    /* For each delivery, the last notification of the period that had the alert as firing, and a
-     * failure unless a success has followed it. NULL if the period has no attempt. */
+    /* For each delivery, the last notification of the period that had the alert as firing, and the
+     * start of the last run of failures. NULL if the period has no attempt. */
     struct last_attempt *attempts;
     struct row *newer; /* The next row of the same alert. */
 };
@@ -54,10 +54,11 @@ struct history_request {
     struct arena *arena;
 
     struct matchers filters;
+    struct str search;
     struct str receiver; /* Empty for all receivers. */
     wall_ms from, to;
     unsigned outcomes; /* A bit for each of outcome_names, or 0 for all. */
-    bool only_failed, folds;
+    bool only_failed;
     int64_t limit;
     struct row_position cursor; /* The first position of the page. */
 
@@ -68,7 +69,7 @@ struct history_request {
     struct arena scratch;
     struct row **rows;
     size_t rows_count, rows_capacity;
-    size_t total_count, folded_count; /* The matching incidents on all pages. */
+    size_t total_count; /* The matching incidents on all pages. */
 };
 
 /* ---- Selecting alerts ---- */
@@ -86,6 +87,13 @@ static struct selected_alert *select_alert(struct history_request *request, fing
     return alert;
 }
 
+static bool alert_matches(const struct history_request *request, struct labels labels,
+                          struct labels annotations)
+{
+    return api_matches(request->call, &request->filters, labels) &&
+           listing_search_matches(request->call, request->search, labels, annotations);
+}
+
 static bool select_by_event(void *arg, const struct history_event *event)
 {
     struct history_request *request = arg;
@@ -93,8 +101,8 @@ static bool select_by_event(void *arg, const struct history_event *event)
     arena_reset(&request->scratch);
     api_omissions_add(&request->omissions, event);
 
-    if (request->filters.n) {
-        if (event->labels.n && api_matches(request->call, &request->filters, event->labels))
+    if (request->filters.n || request->search.n) {
+        if (event->labels.n && alert_matches(request, event->labels, (struct labels){ 0 }))
             select_alert(request, labels_fingerprint(event->labels));
     } else if (event->at >= request->from &&
                incident_from_event(event, &request->scratch, &record) &&
@@ -164,7 +172,7 @@ static struct last_attempt *attempts_at(struct history_request *request, fingerp
 
     struct row *row = alert->rows;
     const struct incident_delivery *delivery = incident_find(row->record, to);
-    if (!delivery || !delivery->notified_at || delivery->notified_at > at)
+    if (!delivery || !delivery->notified_at)
         return NULL;
     if (!row->attempts)
         row->attempts =
@@ -190,10 +198,12 @@ static bool read_attempt(void *arg, const struct history_event *event)
         if (!last)
             continue;
 
-        last->failed_at = was_sent ? 0 : event->at;
         if (was_sent && part == HISTORY_PART_FIRING)
             last->sent_at = event->at;
-        if (!was_sent && !str_eq(last->error, error)) {
+        if (was_sent || last->failed_at > last->sent_at)
+            continue;
+        last->failed_at = event->at;
+        if (!str_eq(last->error, error)) {
             if (copy.n == 0)
                 copy = arena_str(request->arena, error);
             last->error = copy;
@@ -202,27 +212,23 @@ static bool read_attempt(void *arg, const struct history_event *event)
     return !api_cancelled(request->call);
 }
 
-/* Returns true if the last attempt at one of the receiver's integrations has failed. */
-static bool has_failed(const struct history_request *request, const struct row *row)
+/* Applies the parameters that concern the attempts of the period at the receiver's integrations. */
+static bool attempts_match(const struct history_request *request, const struct row *row)
 {
+    bool has_failed = false, was_notified = false;
     for (size_t i = 0; i < row->record->deliveries_count; i++) {
         const struct incident_delivery *delivery = &row->record->deliveries[i];
         if (request->receiver.n &&
             !str_eq(request->receiver, destination_receiver(delivery->to->integration)))
             continue;
-        if (outcome_reason_is_failure(delivery->reason) ||
-            (row->attempts && row->attempts[i].failed_at))
-            return true;
+        const struct last_attempt last =
+            row->attempts ? row->attempts[i] : (struct last_attempt){ 0 };
+        const wall_ms first = delivery->notified_at;
+        has_failed |= last.failed_at || outcome_reason_is_failure(delivery->reason);
+        was_notified |= last.sent_at || (first && first >= request->from && first <= request->to);
     }
-    return false;
-}
-
-/* After an interruption, an incident without a flush may have been a long one. */
-static bool ended_before_first_flush(const struct row *row)
-{
-    const enum outcome_gap gap = row->record->gap;
-    return row->record->ended_at && row->deciding->reason == REASON_NO_FLUSH &&
-           (gap == GAP_NONE || gap == GAP_IN_PROGRESS);
+    const bool needs_notification = request->outcomes && row->deciding->notified_at;
+    return (has_failed || !request->only_failed) && (was_notified || !needs_notification);
 }
 
 /* Returns the bit of an outcome, or 0 for an unknown name. */
@@ -252,13 +258,8 @@ static void filter_rows(struct history_request *request)
     for (size_t i = 0; i < request->rows_count && !api_cancelled(request->call); i++) {
         struct row *row = request->rows[i];
         const unsigned outcome = outcome_bit(api_outcome_name(row->record, row->deciding));
-        if ((request->outcomes && !(request->outcomes & outcome)) ||
-            (request->only_failed && !has_failed(request, row)))
+        if ((request->outcomes && !(request->outcomes & outcome)) || !attempts_match(request, row))
             continue;
-        if (request->folds && ended_before_first_flush(row)) {
-            request->folded_count++;
-            continue;
-        }
         request->total_count++;
         if (compare_positions(row->position, request->cursor) >= 0)
             request->rows[kept++] = row;
@@ -310,8 +311,6 @@ static void write_row(struct history_request *request, const struct row *row, st
     jw_kv(w, STR("fingerprint"), fp);
     api_write_labels(w, STR("labels"), *alert->labels);
     api_write_incident(w, row->record, row->deciding, row->attempts);
-    if (row->next_began_at != INT64_MAX)
-        api_write_time(w, STR("nextBeganAt"), wire_time_from_ms(row->next_began_at));
     jw_object_end(w);
 }
 
@@ -326,7 +325,6 @@ static void write_page(struct history_request *request, size_t count)
     jw_array_end(&w);
 
     jw_kv_u64(&w, STR("total"), request->total_count);
-    jw_kv_u64(&w, STR("folded"), request->folded_count);
     if (count < request->rows_count) {
         const struct row_position next = request->rows[count]->position;
         jw_kv(&w, STR("next"),
@@ -389,8 +387,8 @@ static void on_alerts(struct api_op *op)
     for (size_t i = 0; i < count && !api_cancelled(request->call); i++) {
         const struct alert *alert = op->view->alerts[i].alert;
         arena_reset(&request->scratch);
-        if (request->filters.n &&
-            !api_matches(request->call, &request->filters, alert_labels(alert, &request->scratch)))
+        if (!alert_matches(request, alert_labels(alert, &request->scratch),
+                           alert_annotations(alert, &request->scratch)))
             continue;
         select_alert(request, alert->fp)->stored = alert;
         hashes[op->deliveries.incident_alerts_count++] = alert->nflog_hash;
@@ -415,8 +413,8 @@ static bool read_outcomes(struct api_call *call, unsigned *outcomes)
     struct str rest = http_param_get(&call->params, STR("outcome")), name;
     while (rest.n && str_split(&rest, ',', &name)) {
         if (!outcome_bit(name))
-            return api_respond_bad(call,
-                                   STR("outcome: notified, muted, missed, unknown or waiting"));
+            return api_respond_bad(
+                call, STR("outcome: notified, muted, brief, missed, unknown or waiting"));
         *outcomes |= outcome_bit(name);
     }
     return true;
@@ -441,7 +439,7 @@ void api_get_history(struct api_call *call)
     request->arena = call->req->arena;
     request->receiver = http_param_get(&call->params, STR("receiver"));
     request->only_failed = api_param_bool(call, STR("failed"), /*fallback=*/false);
-    request->folds = api_param_bool(call, STR("fold"), /*fallback=*/false);
+    request->search = http_param_get(&call->params, STR("search"));
     request->limit = LIMIT_DEFAULT;
     if (!listing_param_limit(call, &request->limit) || !read_period(call, request) ||
         !read_outcomes(call, &request->outcomes) || !read_cursor(call, &request->cursor) ||

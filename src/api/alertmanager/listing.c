@@ -85,3 +85,21 @@ bool listing_contains_nocase(struct str text, struct str word)
         mem_free(lower);
     return found;
 }
+
+bool listing_search_matches(const struct api_call *call, struct str search, struct labels labels,
+                            struct labels annotations)
+{
+    enum { WORDS_MAX = 16 };
+    struct str word;
+    for (size_t count = 0; count < WORDS_MAX && search.n && str_split(&search, ' ', &word);) {
+        bool is_found = word.n == 0;
+        for (size_t i = 0; !is_found && i < labels.n; i++)
+            is_found = listing_contains_nocase(labels.v[i].value, word);
+        for (size_t i = 0; !is_found && i < annotations.n; i++)
+            is_found = listing_contains_nocase(annotations.v[i].value, word);
+        if (!is_found || api_cancelled(call))
+            return false;
+        count += word.n > 0;
+    }
+    return true;
+}

@@ -129,6 +129,10 @@ MUST_CHECK bool listing_param_offset(struct api_call *call, uint64_t *offset);
 /* Returns true if word occurs in text, ignoring the case of ASCII letters. */
 bool listing_contains_nocase(struct str text, struct str word);
 
+/* Returns true if each of the first 16 words of `search` occurs in a label or annotation value. */
+bool listing_search_matches(const struct api_call *call, struct str search, struct labels labels,
+                            struct labels annotations);
+
 /* Returns text, or its first 300 characters and an ellipsis in the request's arena. */
 struct str listing_shorten(const struct listing *listing, struct str text);
 

@@ -25,15 +25,14 @@
 
 #include <stdlib.h>
 
-#define EXAMPLES         3
-#define ALERTS_DEFAULT   200
-#define BY_LABELS_MAX    16
-#define SEARCH_WORDS_MAX 16
-#define SEVERITIES_MAX   16
-#define NAMES_MAX        100
-#define GROUPS_DEFAULT   50
-#define EXPIRING_MAX     3
-#define EXPIRING_MS      (15 * 60 * 1000)
+#define EXAMPLES       3
+#define ALERTS_DEFAULT 200
+#define BY_LABELS_MAX  16
+#define SEVERITIES_MAX 16
+#define NAMES_MAX      100
+#define GROUPS_DEFAULT 50
+#define EXPIRING_MAX   3
+#define EXPIRING_MS    (15 * 60 * 1000)
 
 /* A page ends with the group that reaches this size, and a group with such an alert name. */
 #define PAGE_BYTES  ((size_t)128 * 1024)
@@ -63,9 +62,7 @@ struct summary {
     bool required_flags[DELIVERY_FLAGS];
     size_t flag_totals[DELIVERY_FLAGS]; /* Counts of dispatcher groups with a shown alert. */
 
-    /* Search terms. Each must occur in a label or annotation value. */
-    struct str words[SEARCH_WORDS_MAX];
-    size_t words_count;
+    struct str search; /* See listing_search_matches(). */
     struct str by[BY_LABELS_MAX];
     size_t by_count;
     bool regroups;                       /* The groups are defined by `by` instead of the routes. */
@@ -109,26 +106,16 @@ static bool is_shown(const struct summary *summary, enum state state)
     return shown[state];
 }
 
-static bool has_word(const struct alert *alert, struct str word)
-{
-    struct alert_walk walks[] = { alert_walk_labels(alert), alert_walk_annotations(alert) };
-    struct label label;
-    for (size_t i = 0; i < ARRAY_LEN(walks); i++)
-        while (alert_walk_next(&walks[i], &label))
-            if (listing_contains_nocase(label.value, word))
-                return true;
-    return false;
-}
-
 static bool alert_matches(struct summary *summary, const struct dispatch_alert_row *row)
 {
     if ((summary->wanted_alert && summary->wanted_alert != row->alert->fp) ||
         !listing_matches(&summary->listing, row))
         return false;
-    for (size_t i = 0; i < summary->words_count; i++)
-        if (api_cancelled(summary->listing.call) || !has_word(row->alert, summary->words[i]))
-            return false;
-    return true;
+    struct arena *scratch = &summary->listing.scratch;
+    arena_reset(scratch);
+    return summary->search.n == 0 || listing_search_matches(summary->listing.call, summary->search,
+                                                            alert_labels(row->alert, scratch),
+                                                            alert_annotations(row->alert, scratch));
 }
 
 static void group_add(struct summary_group *group, uint32_t row, enum state state)
@@ -900,10 +887,7 @@ static void start_request(struct api_call *call, struct summary *summary,
     summary->shows_acknowledged = api_param_bool(call, STR("acknowledged"), /*fallback=*/true);
     for (size_t i = 0; i < DELIVERY_FLAGS; i++)
         summary->required_flags[i] = api_param_bool(call, str_c(flag_names[i]), /*fallback=*/false);
-    struct str rest = http_param_get(&call->params, STR("search")), word;
-    while (str_split(&rest, ' ', &word) && summary->words_count < SEARCH_WORDS_MAX)
-        if (word.n)
-            summary->words[summary->words_count++] = word;
+    summary->search = http_param_get(&call->params, STR("search"));
 
     call->op.state = summary;
     if (listing_param_id(call, STR("fingerprint"), &summary->wanted_alert) &&

@@ -1,22 +1,19 @@
 /* GET /api/v2/tocsin/why?filter= explains why an alert was or was not notified. It follows the
  * alert through these steps:
  *
- *      route -> group -> muting -> the notifications to each integration, and their senders
+ *      route -> group -> muting -> the result at each integration
  *
- * An incident that has ended is explained from its record and its events alone, because the
- * configuration may have changed since. That is the alert's last incident, or with time= the last
- * one that had begun by then. If no alert has had the labels, the response gives the state of the
- * alerting rule and the routes that a new alert would match.
- *
- * The record of the incident decides who was notified. The group of a firing alert supplies its
- * last attempt. The history's events only add details: the last sender, the cause of muting and the
- * resolution.
+ * The steps describe the present, and the timeline (timeline.c) the past. An incident that has
+ * ended has only the latter, because the configuration may have changed. That is the alert's last
+ * incident, or with time= the last one that had begun by then. If no alert has had the labels, the
+ * response gives the state of the alerting rule and the routes that a new alert would match.
  *
  * The handler fetches the groups, the silences and the history, in which it finds the alerts. With
  * their routes known, it then fetches their records. */
 #include "alert/naming.h"
 #include "api/alertmanager/deliveries_int.h"
 #include "api/alertmanager/events_int.h"
+#include "api/alertmanager/timeline_int.h"
 #include "api/alertmanager/why_int.h"
 #include "api/time_param.h"
 #include "base/minmax.h"
@@ -32,63 +29,22 @@
 /* The most other incidents of an alert that are described. */
 #define OTHERS_MAX 5
 
-/* Without a route and its group_interval, notifications within this time count as duplicates. */
-#define DUPLICATE_MS 60000
-
-/* What is known about the alert at one integration of one route. */
-struct integration_state {
-    struct integration_state *next;
-    struct destination_name to;
-    const struct route_path *path; /* NULL unless the alert fires and matches the route. */
-    struct api_nflog_entry logged;
-    struct incident_delivery delivery; /* Zeroed if the record has none. */
-    bool awaits_resolution; /* It has yet to get the resolution, and muting does not prevent it. */
-    bool is_repeated;       /* An earlier route leads to the same destination. */
-
-    /* The last two notifications that had the alert as firing, and the last attempt that had it as
-     * resolved. `at` is 0 if there is none. */
-    struct history_event notified, previous, resolution;
-};
-
 /* One route that the alert matches. */
 struct route_path {
     struct api_alert_route lookup;
-    struct str
-        muted_by_interval; /* Describes the time interval that mutes the route now, if any. */
-};
-
-/* An incident of the alert other than the one that is explained. */
-struct other_incident {
-    const struct incident_record *record;
-    const struct incident_delivery *deciding;
-    struct str muted_by; /* The text of its HISTORY_MUTED event. */
+    struct str muted_by_interval; /* Describes the time interval that mutes it now, if any. */
+    bool repeats_receiver;        /* An earlier route leads to the same destinations. */
 };
 
 /* One alert, or label set, that the response explains. */
 struct subject {
     const struct dispatch_alert_row *firing; /* NULL if no firing alert has the labels. */
 
-    wall_ms starts_at;     /* The start of its last firing in the history, or 0. */
-    wall_ms next_began_at; /* The start of the following incident, or INT64_MAX. */
-
-    /* The explained incident, and the delivery that decides the outcome. Both are NULL if
-     * unknown. */
-    const struct incident_record *record;
-    const struct incident_delivery *deciding;
-
-    struct other_incident others[OTHERS_MAX]; /* The latest first. */
-    size_t others_count, others_total;
+    struct timeline timeline; /* The explained incident. */
+    wall_ms next_began_at;    /* The start of the following incident, or INT64_MAX. */
+    const struct incident_delivery *deciding; /* Decides the outcome. NULL without a record. */
     struct history_omissions omissions;
 
-    /* When the last alert with the labels resolved, or 0 if it is firing or unknown. */
-    wall_ms resolved_at;
-    bool expired;       /* It ended because no client resent it. */
-    struct str no_data; /* The text of the history if it ended because its data was missing. */
-    fingerprint fp;
-
-    /* The integrations of the current routes, followed by those of former routes. */
-    struct integration_state *integrations, **integrations_end;
-    struct history_event muted_event;
     struct labels labels;
     struct str rule_state;   /* Describes the state of the alerting rule. */
     struct str muted_by;     /* Describes the silences and inhibitions that mute it now. */
@@ -109,7 +65,6 @@ struct why {
     struct map64 by_fingerprint;  /* The subjects. */
     uint64_t alerts[ALERTS_MAX];  /* Their labels_nflog_hash(). */
     struct spelling similar_name; /* The known alert name that is closest to that of the filter. */
-    bool is_shadow;
 };
 
 static void append_time(struct buf *text, const char *prefix, wall_ms t)
@@ -196,7 +151,7 @@ static struct str describe_muting(struct why *why, const struct subject *subject
     if (source) {
         buf_c(&text, ", because ");
         struct arena *arena = why->listing.arena;
-        buf_str(&text, naming_alert_text(arena, alert_labels(source->alert, arena)));
+        buf_str(&text, naming_alert_with_severity(arena, alert_labels(source->alert, arena)));
         buf_c(&text, " is firing");
     }
     return arena_str_take(why->listing.arena, &text);
@@ -335,43 +290,16 @@ static void find_routes(struct why *why, struct subject *subject)
 
     subject->paths =
         arena_alloc_array(why->listing.arena, subject->paths_count, sizeof *subject->paths);
-    for (size_t i = 0; i < subject->paths_count; i++)
+    for (size_t i = 0; i < subject->paths_count; i++) {
         route_path_init(why, &subject->paths[i], all[i], subject->labels);
+        for (size_t k = 0; k < i; k++)
+            subject->paths[i].repeats_receiver |=
+                all[k]->receiver_index == all[i]->receiver_index &&
+                str_eq(route_derivation_of_key(all[k]->key), route_derivation_of_key(all[i]->key));
+    }
 }
 
 /* ---- History: firing periods ---- */
-
-/* Returns a copy of a string of an event, which is `kept` if that is equal. */
-static struct str keep_text(struct arena *arena, struct str kept, struct str text)
-{
-    return str_eq(kept, text) ? kept : arena_str(arena, text);
-}
-
-/* Replaces *kept with the fields of the event that the response needs. */
-static void keep_event(struct why *why, struct history_event *kept,
-                       const struct history_event *event)
-{
-    struct arena *arena = why->listing.arena;
-    *kept = (struct history_event){ .kind = event->kind,
-                                    .at = event->at,
-                                    .count = event->count,
-                                    .seconds = event->seconds,
-                                    .resolved = event->resolved,
-                                    .truncated = event->truncated,
-                                    .group = keep_text(arena, kept->group, event->group),
-                                    .text = keep_text(arena, kept->text, event->text),
-                                    .node = keep_text(arena, kept->node, event->node),
-                                    .host = keep_text(arena, kept->host, event->host) };
-}
-
-/* Sets the time and the cause of the subject's end from a HISTORY_RESOLVED event. */
-static void set_end(struct why *why, struct subject *subject, const struct history_event *event)
-{
-    subject->resolved_at = history_happened_at(event);
-    subject->expired = str_eq(event->text, STR(HISTORY_EXPIRED_TEXT));
-    subject->no_data =
-        keep_text(why->listing.arena, subject->no_data, subject->expired ? STR_EMPTY : event->text);
-}
 
 /* Makes the alert of its last event the subject. An expiry enters the history only at the group's
  * next flush, so an alert without a resolved event is treated as expired. */
@@ -380,12 +308,12 @@ static void adopt_resolved_alert(struct why *why, struct subject *subject,
 {
     subject->labels = labels_copy(why->listing.arena, event->labels);
     if (event->kind == HISTORY_RESOLVED) {
-        set_end(why, subject, event);
+        subject->timeline.ended_at = history_happened_at(event);
     } else if (why->time == INT64_MAX) {
         const struct dispatch_alert_row *row =
             row_of(why->listing.view, labels_fingerprint(event->labels));
-        subject->resolved_at = wire_time_to_ms(row ? row->ends_at : why->listing.now);
-        subject->expired = true;
+        subject->timeline.ended_at = wire_time_to_ms(row ? row->ends_at : why->listing.now);
+        subject->timeline.has_expired = true;
     }
 }
 
@@ -417,184 +345,57 @@ static void read_firings(struct why *why, struct history_view *history)
     struct history_event event;
     while (!api_cancelled(why->listing.call) &&
            history_view_next(history, &why->listing.scratch, &event)) {
-        /* A silence can have begun long before the alert that it mutes. */
-        const wall_ms at = event.kind == HISTORY_MUTED ? event.at : history_happened_at(&event);
+        const wall_ms at = history_happened_at(&event);
         const bool counts = event.labels.n && at <= why->time;
         if (counts)
             add_resolved_match(why, &event);
         for (size_t i = 0; counts && event.kind == HISTORY_FIRING && i < why->subjects_count; i++) {
             struct subject *subject = &why->subjects[i];
-            if (!subject->starts_at && labels_eq(event.labels, subject->labels))
-                subject->starts_at = at;
+            if (!subject->timeline.began_at && labels_eq(event.labels, subject->labels))
+                subject->timeline.began_at = at;
         }
         arena_reset(&why->listing.scratch);
     }
 }
 
-/* ---- Records and notifications ---- */
+/* ---- The incident ---- */
 
-static struct integration_state *find_integration(const struct subject *subject,
-                                                  struct destination_name to)
-{
-    struct integration_state *integration = subject->integrations;
-    while (integration && !(str_eq(integration->to.integration, to.integration) &&
-                            str_eq(integration->to.derivation, to.derivation)))
-        integration = integration->next;
-    return integration;
-}
-
-static struct integration_state *add_integration(struct why *why, struct subject *subject,
-                                                 struct destination_name to)
-{
-    struct integration_state *integration = ARENA_NEW(why->listing.arena, struct integration_state);
-    const struct incident_delivery *delivery =
-        subject->record ? incident_find(subject->record, &to) : NULL;
-    integration->to = to;
-    integration->is_repeated = find_integration(subject, to) != NULL;
-    if (delivery)
-        integration->delivery = *delivery;
-    *subject->integrations_end = integration;
-    subject->integrations_end = &integration->next;
-    return integration;
-}
-
-/* Selects the record that the response explains, and lists the alert's other incidents. */
+/* Selects the record that the response explains. */
 static void find_record(struct why *why, struct subject *subject)
 {
-    bool may_select = true;
     subject->next_began_at = INT64_MAX;
-    for (const struct incident_record *record = map64_get(&why->records.latest, subject->fp);
+    for (const struct incident_record *record =
+             map64_get(&why->records.latest, subject->timeline.fp);
          record; record = record->older) {
         const struct incident_delivery *deciding =
             incident_deciding(record, /*receiver=*/STR_EMPTY);
         if (!deciding)
             continue;
-
-        if (may_select && !subject->firing && incident_shown_start(record, deciding) > why->time) {
+        if (!subject->firing && incident_shown_start(record, deciding) > why->time) {
             subject->next_began_at = max_i64(record->began_at, record->reported_at);
-        } else if (may_select) {
-            /* If the alert has fired since this record ended, that incident has none. */
-            may_select = false;
-            if (!record->ended_at || record->ended_at >= subject->starts_at) {
-                subject->record = record;
-                subject->deciding = deciding;
-                continue;
-            }
+            continue;
         }
-        subject->others_total++;
-        if (subject->others_count < OTHERS_MAX)
-            subject->others[subject->others_count++] =
-                (struct other_incident){ .record = record, .deciding = deciding };
-    }
 
-    if (subject->record)
-        subject->starts_at = incident_shown_start(subject->record, subject->deciding);
-    if (subject->record && subject->record->ended_at && !subject->firing)
-        subject->resolved_at = subject->record->ended_at;
-}
-
-/* Lists the integrations of the subject's record, and of its routes if it fires. */
-static void find_integrations(struct why *why, struct subject *subject)
-{
-    subject->integrations_end = &subject->integrations;
-    for (size_t k = 0; subject->firing && k < subject->paths_count; k++) {
-        const struct api_alert_route *lookup = &subject->paths[k].lookup;
-        for (size_t i = 0; i < lookup->logged_count; i++) {
-            const struct destination_name to = { lookup->logged[i].integration,
-                                                 route_derivation_of_key(lookup->route->key) };
-            struct integration_state *integration = add_integration(why, subject, to);
-            integration->path = &subject->paths[k];
-            integration->logged = lookup->logged[i];
-        }
-    }
-
-    /* The former route of a firing alert matters only if it has made an attempt. */
-    const enum outcome_reason weakest = subject->firing ? REASON_FAILED : REASON_DISCARDED;
-    const struct incident_record *record = subject->record;
-    for (size_t i = 0; record && i < record->deliveries_count; i++)
-        if (record->deliveries[i].reason >= weakest &&
-            !find_integration(subject, *record->deliveries[i].to))
-            add_integration(why, subject, *record->deliveries[i].to);
-}
-
-/* Marks the integrations to which mute_action will send the resolution of the last incident. */
-static void find_pending_resolutions(const struct why *why, struct subject *subject)
-{
-    for (size_t k = 0; subject->next_began_at == INT64_MAX && k < subject->paths_count; k++) {
-        const struct api_alert_route *lookup = &subject->paths[k].lookup;
-        const struct notify_receiver *receiver =
-            &why->listing.view->receivers->v[lookup->route->receiver_index];
-        for (size_t i = 0; i < receiver->n; i++) {
-            const struct api_nflog_entry *logged = &lookup->logged[i];
-            if (!receiver->v[i].resolves_muted || !(logged->has_alert || logged->is_unresolved))
-                continue;
-            const struct destination_name to = { logged->integration,
-                                                 route_derivation_of_key(lookup->route->key) };
-            struct integration_state *integration = find_integration(subject, to);
-            if (integration)
-                integration->awaits_resolution = true;
-        }
-    }
-}
-
-/* Keeps an attempt if it lists the subject. */
-static void read_attempt(struct why *why, struct subject *subject,
-                         const struct history_event *event)
-{
-    const enum history_part part = history_part_of(event, subject->fp);
-    const bool is_notification = part == HISTORY_PART_FIRING && event->kind == HISTORY_SENT;
-    if (!is_notification && part != HISTORY_PART_RESOLVED)
-        return;
-
-    const struct destination_name to = { event->receiver, route_derivation_of_key(event->group) };
-    struct integration_state *integration = find_integration(subject, to);
-    if (!integration && !subject->firing)
-        integration = add_integration(why, subject, *destination_copy(why->listing.arena, to));
-    if (!integration)
-        return;
-
-    if (is_notification) {
-        integration->previous = integration->notified;
-        keep_event(why, &integration->notified, event);
-        integration->resolution = (struct history_event){ 0 };
-    } else if (integration->resolution.kind != HISTORY_SENT) {
-        keep_event(why, &integration->resolution, event);
-    }
-}
-
-/* Keeps the cause of a HISTORY_MUTED event that belongs to another incident of the subject. */
-static void read_other_muting(struct why *why, struct subject *subject,
-                              const struct history_event *event)
-{
-    for (size_t i = 0; i < subject->others_count; i++) {
-        struct other_incident *other = &subject->others[i];
-        if (other->record->began_at <= event->at) {
-            other->muted_by = keep_text(why->listing.arena, other->muted_by, event->text);
+        /* If the alert has fired since this record ended, that incident has none. */
+        if (record->ended_at && record->ended_at < subject->timeline.began_at)
             return;
-        }
+        subject->timeline.record = record;
+        subject->deciding = deciding;
+        subject->timeline.began_at = incident_shown_start(record, deciding);
+        if (!subject->firing && (record->ended_at || subject->timeline.ended_at < record->began_at))
+            subject->timeline.ended_at = record->ended_at;
+        return;
     }
 }
 
-/* Adds the details of an event to the subjects. Events arrive oldest first. */
-static bool read_details(void *arg, const struct history_event *event)
+static bool read_event(void *arg, const struct history_event *event)
 {
     struct why *why = arg;
     for (size_t i = 0; i < why->subjects_count; i++) {
         struct subject *subject = &why->subjects[i];
-        const bool is_own = labels_eq(event->labels, subject->labels);
         api_omissions_add(&subject->omissions, event);
-
-        if (event->at < subject->starts_at || event->at >= subject->next_began_at) {
-            if (is_own && event->kind == HISTORY_MUTED)
-                read_other_muting(why, subject, event);
-        } else if (event->kind == HISTORY_SENT || event->kind == HISTORY_FAILED) {
-            read_attempt(why, subject, event);
-        } else if (is_own && event->kind == HISTORY_MUTED) {
-            keep_event(why, &subject->muted_event, event);
-        } else if (is_own && event->kind == HISTORY_RESOLVED && !subject->firing &&
-                   event->at >= subject->resolved_at) {
-            set_end(why, subject, event);
-        }
+        if (event->at >= subject->timeline.began_at && event->at < subject->next_began_at)
+            timeline_add_event(&subject->timeline, event);
     }
     return !api_cancelled(why->listing.call);
 }
@@ -605,215 +406,122 @@ static bool read_details(void *arg, const struct history_event *event)
  * null. */
 enum step_result { STOPS, PASSES, INFORMATIONAL };
 
-/* Returns the time of the first notification, or 0. Where the record has no result, the event of a
- * peer is evidence too. */
-static wall_ms notified_at(const struct integration_state *integration)
+/* Returns the delivery to integration i of a route, which is zeroed if there is none. Where the
+ * record has no notification, the event of a peer is evidence too. */
+static struct incident_delivery delivery_of(const struct subject *subject,
+                                            const struct api_alert_route *lookup, size_t i)
 {
-    const enum outcome_reason reason = integration->delivery.reason;
-    if (reason < REASON_TOO_LONG || reason == REASON_UNANSWERED)
-        return integration->notified.at;
-    return integration->delivery.notified_at;
+    const struct destination_name to = { lookup->logged[i].integration,
+                                         route_derivation_of_key(lookup->route->key) };
+    const struct incident_delivery sent = timeline_notification(&subject->timeline, &to);
+    const struct incident_delivery *recorded =
+        subject->timeline.record ? incident_find(subject->timeline.record, &to) : NULL;
+    return recorded && (recorded->notified_at || !sent.notified_at) ? *recorded : sent;
 }
 
-static bool is_failing(const struct subject *subject, const struct integration_state *integration)
+/* The state of a firing alert at one integration. NO_RESULT means that it waits or is muted. */
+enum progress { NO_RESULT, FAILING, HAS_RESULT };
+
+static enum progress progress_of(const struct subject *subject,
+                                 const struct api_alert_route *lookup, size_t i)
 {
-    return subject->firing && integration->logged.last.failed_at > subject->starts_at;
+    if (lookup->logged[i].last.failed_at > subject->timeline.began_at)
+        return FAILING;
+    const struct incident_delivery delivery = delivery_of(subject, lookup, i);
+    const bool has_result = delivery.notified_at || delivery.reason >= REASON_FAILED ||
+                            delivery.reason == REASON_LISTED_EARLIER;
+    return has_result ? HAS_RESULT : NO_RESULT;
 }
 
-/* Returns true if there is more to say about the integration than that it waits or is muted. */
-static bool has_result(const struct subject *subject, const struct integration_state *integration)
-{
-    const enum outcome_reason reason = integration->delivery.reason;
-    return is_failing(subject, integration) || notified_at(integration) ||
-           reason >= REASON_FAILED || reason == REASON_LISTED_EARLIER ||
-           (!subject->firing && integration->resolution.at);
-}
-
-/* Describes whether the integration was notified of the alert, and returns the result of that
- * step. */
+/* Describes whether integration i was notified of a firing alert, and returns the step's result. */
 static enum step_result describe_delivery(const struct subject *subject,
-                                          const struct integration_state *integration,
+                                          const struct api_alert_route *lookup, size_t i,
                                           struct buf *text)
 {
-    const struct incident_delivery *delivery = &integration->delivery;
-    if (is_failing(subject, integration)) {
-        buf_printf(text, "could not be notified: %.*s", STR_ARG(integration->logged.last.error));
-        append_time(text, ", last attempt at ", integration->logged.last.failed_at);
-        if (notified_at(integration))
-            append_time(text, "; it was notified of this alert earlier, at ",
-                        notified_at(integration));
+    const struct incident_delivery delivery = delivery_of(subject, lookup, i);
+    const enum progress progress = progress_of(subject, lookup, i);
+    if (progress == FAILING) {
+        buf_printf(text, " could not be notified: %.*s", STR_ARG(lookup->logged[i].last.error));
+        append_time(text, ", last attempt at ", lookup->logged[i].last.failed_at);
+        if (delivery.notified_at)
+            append_time(text, "; it was notified of this alert earlier, at ", delivery.notified_at);
         return STOPS;
     }
-    if (notified_at(integration)) {
-        append_time(text, "was notified at ", notified_at(integration));
+
+    const bool is_unknown =
+        delivery.reason == REASON_NOT_DUE ||
+        incident_outcome(subject->timeline.record, &delivery) == OUTCOME_UNKNOWN;
+    if (progress == NO_RESULT)
+        buf_c(text, is_unknown ? " has no notification on record" : " was not notified yet");
+    else
+        timeline_append_outcome(text, subject->timeline.record, &delivery);
+    if (delivery.notified_at)
         return PASSES;
+    return is_unknown || delivery.reason < REASON_FAILED ? INFORMATIONAL : STOPS;
+}
+
+/* Writes a sentence for each integration of a firing alert that is in this state. */
+static void describe_results(const struct subject *subject, enum progress progress,
+                             struct buf *text)
+{
+    for (size_t k = 0; subject->firing && k < subject->paths_count; k++) {
+        const struct api_alert_route *lookup = &subject->paths[k].lookup;
+        const struct route *route = lookup->route;
+        for (size_t i = 0; i < lookup->logged_count; i++) {
+            if (progress_of(subject, lookup, i) != progress ||
+                (progress == HAS_RESULT && subject->paths[k].repeats_receiver))
+                continue;
+            buf_str(text, lookup->logged[i].integration);
+            if (route->kind == ROUTE_ESCALATION)
+                buf_printf(text, " (escalation step %u)", route->step);
+            else if (route->kind == ROUTE_FALLBACK)
+                buf_printf(text, " (as the fallback for %.*s)", STR_ARG(route->primary->receiver));
+            describe_delivery(subject, lookup, i, text);
+            buf_c(text, ". ");
+        }
     }
-    if (delivery->reason == REASON_NOT_DUE) {
-        buf_c(text, "is not known to have been notified");
-        return INFORMATIONAL;
-    }
-
-    const bool is_unknown = incident_outcome(subject->record, delivery) == OUTCOME_UNKNOWN;
-    if (subject->firing && !has_result(subject, integration)) {
-        buf_c(text, is_unknown ? "has no notification on record" : "was not notified yet");
-        return INFORMATIONAL;
-    }
-    buf_c(text, is_unknown ? "is not known to have been notified: " : "was not notified: ");
-    incident_write_reason(text, subject->record, delivery);
-    const bool may_follow = subject->firing && delivery->reason < REASON_FAILED;
-    return is_unknown || may_follow ? INFORMATIONAL : STOPS;
 }
 
-/* The event of a delivered notification has a text only if there was a warning. */
-static void append_warning(struct buf *text, const struct history_event *sent)
+/* States who was notified of the incident first, or why nobody was. */
+static void describe_outcome(const struct subject *subject, struct buf *text)
 {
-    if (sent->text.n)
-        buf_printf(text, ", %.*s", STR_ARG(sent->text));
-}
+    const struct incident_record *record = subject->timeline.record;
+    struct incident_delivery first = timeline_notification(&subject->timeline, /*to=*/NULL);
+    if (record && (subject->deciding->notified_at || !first.notified_at))
+        first = *subject->deciding;
+    const bool is_unknown = record && incident_outcome(record, &first) == OUTCOME_UNKNOWN;
 
-/* Describes whether the resolution was sent, and returns the result of that step. */
-static enum step_result describe_resolution(const struct integration_state *integration,
-                                            struct buf *text)
-{
-    const struct history_event *resolution = &integration->resolution;
-    if (resolution->kind == HISTORY_SENT) {
-        append_time(text, "the resolution was sent at ", resolution->at);
-        append_warning(text, resolution);
-        return resolution->text.n ? INFORMATIONAL : PASSES;
-    }
-    if (resolution->kind == HISTORY_FAILED) {
-        buf_printf(text, "an attempt to send the resolution failed: %.*s",
-                   STR_ARG(resolution->text));
-        return STOPS;
-    }
-
-    if (integration->awaits_resolution)
-        buf_c(text, "the resolution is pending, and waits while the notified alerts that still "
-                    "fire in its group are all muted (mute_action)");
-    else
-        buf_c(text, "no notification of the resolution is recorded");
-    return INFORMATIONAL;
-}
-
-static bool reports_resolution(const struct subject *subject,
-                               const struct integration_state *integration)
-{
-    return !subject->firing && !integration->is_repeated &&
-           (notified_at(integration) || integration->resolution.at);
-}
-
-/* Appends the name of a destination as its record has it, followed by a space. */
-static void write_destination(struct buf *text, const struct destination_name *to)
-{
-    const bool has_integration = !str_ends(to->integration, STR("/none[0]"));
-    buf_str(text, has_integration ? to->integration : destination_receiver(to->integration));
-    const enum route_kind kind = route_kind_of_key(to->derivation);
-    if (kind != ROUTE_CONFIGURED)
-        buf_c(text, kind == ROUTE_FALLBACK ? " (fallback)" : " (escalation)");
-    buf_byte(text, ' ');
-}
-
-/* Like write_destination(), but omits the kind of a current route, which is described apart. */
-static void write_integration_name(struct buf *text, const struct integration_state *integration)
-{
-    if (integration->path)
-        buf_printf(text, "%.*s ", STR_ARG(integration->to.integration));
-    else
-        write_destination(text, &integration->to);
-}
-
-static void describe_result(const struct subject *subject,
-                            const struct integration_state *integration, struct buf *text)
-{
-    const struct route *route = integration->path ? integration->path->lookup.route : NULL;
-    write_integration_name(text, integration);
-    if (!route && subject->firing)
-        buf_c(text, "(through a route that no longer matches) ");
-    else if (route && route->kind == ROUTE_ESCALATION)
-        buf_printf(text, "(escalation step %u) ", route->step);
-    else if (route && route->kind == ROUTE_FALLBACK)
-        buf_printf(text, "(as the fallback for %.*s) ", STR_ARG(route->primary->receiver));
-
-    describe_delivery(subject, integration, text);
-    append_warning(text, &integration->notified);
-    if (reports_resolution(subject, integration)) {
-        buf_c(text, "; ");
-        describe_resolution(integration, text);
-    }
-    buf_c(text, ". ");
-}
-
-/* Explains an incident for which no integration has a result. */
-static void describe_no_result(const struct subject *subject, struct buf *text)
-{
-    if (!subject->record) {
+    if (first.notified_at || first.reason >= REASON_FAILED) {
+        timeline_append_destination(text, first.to);
+        timeline_append_outcome(text, record, &first);
+    } else if (!record) {
         buf_c(text, "It is unknown whether anybody was notified: this replica has no record of the "
-                    "incident. ");
-        return;
-    }
-
-    const bool is_unknown = incident_outcome(subject->record, subject->deciding) == OUTCOME_UNKNOWN;
-    if (subject->firing && is_unknown) {
-        buf_printf(text, "No notification is on record, but %s",
-                   outcome_gap_text(subject->record->gap));
+                    "incident");
+    } else if (subject->firing && is_unknown) {
+        buf_printf(text, "No notification is on record, but %s", outcome_gap_text(record->gap));
     } else if (subject->firing) {
         buf_c(text, "No notification was sent");
     } else {
         buf_c(text, is_unknown ? "It is unknown whether anybody was notified: "
                                : "No notification was sent while the alert fired: ");
-        incident_write_reason(text, subject->record, subject->deciding);
+        incident_write_reason(text, record, &first);
     }
     buf_c(text, ". ");
-    if (subject->firing && subject->muted_event.at)
-        buf_printf(text, "The alert was muted %.*s. ", STR_ARG(subject->muted_event.text));
+    if (subject->timeline.muted_by.n)
+        buf_printf(text, "The alert was muted %.*s. ", STR_ARG(subject->timeline.muted_by));
 }
 
-/* Writes one sentence for each integration with a result, beginning with those that fail. */
-static void describe_attempts(const struct subject *subject, struct buf *text)
-{
-    const size_t before = text->n;
-    const struct integration_state *integration;
-    for (integration = subject->integrations; integration; integration = integration->next)
-        if (is_failing(subject, integration))
-            describe_result(subject, integration, text);
-    for (integration = subject->integrations; integration; integration = integration->next)
-        if (has_result(subject, integration) && !is_failing(subject, integration) &&
-            !integration->is_repeated)
-            describe_result(subject, integration, text);
-    if (text->n == before)
-        describe_no_result(subject, text);
-}
-
-/* Returns true if there is evidence that the alert fired. A peer's notification counts even if this
- * replica never had the alert. */
+/* A peer's notification is evidence even if this replica never had the alert. */
 static bool is_known_to_have_fired(const struct subject *subject)
 {
-    for (const struct integration_state *integration = subject->integrations; integration;
-         integration = integration->next)
-        if (integration->notified.at || integration->resolution.at)
-            return true;
-    return subject->firing || subject->resolved_at || subject->starts_at;
-}
-
-static bool is_past_incident(const struct subject *subject)
-{
-    return !subject->firing && is_known_to_have_fired(subject);
+    const struct timeline *timeline = &subject->timeline;
+    return subject->firing || timeline->began_at || timeline->ended_at || timeline->count > 0;
 }
 
 /* Returns true if the response shows the current routes, silences and inhibitions. */
 static bool shows_routing(const struct why *why, const struct subject *subject)
 {
-    return subject->firing || (!is_past_incident(subject) && why->time == INT64_MAX);
-}
-
-/* Returns true if a derived route has sent the alert, or has tried to. */
-static bool was_used(const struct subject *subject, const struct route_path *path)
-{
-    for (const struct integration_state *integration = subject->integrations; integration;
-         integration = integration->next)
-        if (integration->path == path && has_result(subject, integration))
-            return true;
-    return false;
+    return subject->firing || (!is_known_to_have_fired(subject) && why->time == INT64_MAX);
 }
 
 /* Announces the next escalation step, if there is one. */
@@ -856,7 +564,7 @@ static void describe_route_delay(struct why *why, const struct subject *subject,
     bool waits = false;
     for (size_t i = 0; i < path->lookup.logged_count; i++)
         if (subject->firing && !path->lookup.logged[i].has_alert &&
-            path->lookup.logged[i].last.failed_at <= subject->starts_at)
+            path->lookup.logged[i].last.failed_at <= subject->timeline.began_at)
             waits = true;
 
     if (path->lookup.logged_count == 0) {
@@ -875,25 +583,29 @@ static void describe_route_delay(struct why *why, const struct subject *subject,
     }
 }
 
-static void describe_resolved_alert(const struct subject *subject, struct buf *text)
+/* Names the integrations to which mute_action will send the resolution of the last incident. */
+static void describe_muted_resolutions(const struct why *why, const struct subject *subject,
+                                       struct buf *text)
 {
-    append_time(text, "The alert resolved at ", subject->resolved_at);
-    if (subject->no_data.n)
-        buf_printf(text, " %.*s", STR_ARG(subject->no_data));
-    buf_c(text, subject->expired ? " because no client resent it. " : ". ");
-    if (subject->muted_event.at)
-        buf_printf(text, "The alert was muted %.*s. ", STR_ARG(subject->muted_event.text));
-}
-
-static void describe_muted_resolutions(const struct subject *subject, struct buf *text)
-{
-    for (const struct integration_state *integration = subject->integrations; integration;
-         integration = integration->next)
-        if (integration->awaits_resolution &&
-            (subject->muted_by.n || integration->path->muted_by_interval.n))
-            buf_printf(text,
-                       "%.*s gets the resolution even while the alert is muted (mute_action). ",
-                       STR_ARG(integration->to.integration));
+    for (size_t k = 0; subject->next_began_at == INT64_MAX && k < subject->paths_count; k++) {
+        const struct route_path *path = &subject->paths[k];
+        const struct notify_receiver *receiver =
+            &why->listing.view->receivers->v[path->lookup.route->receiver_index];
+        for (size_t i = 0; i < receiver->n; i++) {
+            const struct api_nflog_entry *logged = &path->lookup.logged[i];
+            if (!receiver->v[i].resolves_muted || !(logged->has_alert || logged->is_unresolved))
+                continue;
+            if (!subject->firing)
+                buf_printf(text,
+                           "For %.*s, the resolution is pending, and waits while the notified "
+                           "alerts that still fire in its group are all muted (mute_action). ",
+                           STR_ARG(logged->integration));
+            else if (subject->muted_by.n || path->muted_by_interval.n)
+                buf_printf(text,
+                           "%.*s gets the resolution even while the alert is muted (mute_action). ",
+                           STR_ARG(logged->integration));
+        }
+    }
 }
 
 /* Writes the summary, most important fact first. Every sentence ends with a space. */
@@ -908,26 +620,27 @@ static void write_summary(struct why *why, const struct subject *subject, struct
     if (subject->firing && subject->muted_by.n) {
         buf_printf(text, "No notification is sent: the alert is muted by %.*s. ",
                    STR_ARG(subject->muted_by));
-        for (const struct integration_state *integration = subject->integrations; integration;
-             integration = integration->next)
-            if (notified_at(integration) && !integration->is_repeated)
-                describe_result(subject, integration, text);
-        describe_muted_resolutions(subject, text);
+        describe_results(subject, HAS_RESULT, text);
         return;
     }
 
-    if (subject->resolved_at)
-        describe_resolved_alert(subject, text);
-    else if (!is_known_to_have_fired(subject) && why->time != INT64_MAX)
+    if (subject->timeline.ended_at) {
+        append_time(text, "The alert resolved at ", subject->timeline.ended_at);
+        buf_printf(text, "%s. ", timeline_end_cause(&subject->timeline));
+    } else if (!is_known_to_have_fired(subject) && why->time != INT64_MAX) {
         buf_c(text, "The history has no such incident that had begun by that time. ");
-    else if (!is_known_to_have_fired(subject))
+    } else if (!is_known_to_have_fired(subject)) {
         buf_c(text, "No such alert is firing. The steps show how one would be routed. ");
-    else if (!subject->firing)
+    } else if (!subject->firing) {
         buf_c(text,
               "The alert is not firing. Only other replicas may have a record of when it fired. ");
+    }
 
-    if (is_known_to_have_fired(subject))
-        describe_attempts(subject, text);
+    const size_t length_before = text->n;
+    describe_results(subject, FAILING, text);
+    describe_results(subject, HAS_RESULT, text);
+    if (text->n == length_before && is_known_to_have_fired(subject))
+        describe_outcome(subject, text);
     if (subject->acknowledged.n)
         buf_printf(text,
                    "The alert is acknowledged %.*s. Its group is not repeated while all of its "
@@ -945,8 +658,6 @@ static void write_summary(struct why *why, const struct subject *subject, struct
     for (size_t i = 0; i < subject->paths_count; i++)
         if (subject->paths[i].lookup.route->kind == ROUTE_CONFIGURED)
             describe_route_delay(why, subject, &subject->paths[i], text);
-    if (subject->firing)
-        describe_muted_resolutions(subject, text);
     describe_next_escalation(why, subject, text);
 }
 
@@ -974,65 +685,13 @@ static void write_step(struct json_writer *out, const char *name, enum step_resu
     jw_object_end(out);
 }
 
-static void append_event(struct buf *text, const char *prefix, const struct history_event *event)
-{
-    append_time(text, prefix, event->at);
-    if (event->node.n)
-        buf_printf(text, " by %.*s", STR_ARG(event->host.n ? event->host : event->node));
-}
-
-/* Returns true if two replicas sent the same notification within one group interval. */
-static bool has_duplicate(const struct integration_state *integration)
-{
-    const int64_t interval_ms =
-        integration->path ? integration->path->lookup.route->group_interval_ms : DUPLICATE_MS;
-    return integration->previous.at &&
-           str_eq(integration->previous.group, integration->notified.group) &&
-           !str_eq(integration->previous.node, integration->notified.node) &&
-           integration->previous.count == integration->notified.count &&
-           integration->notified.at - integration->previous.at < interval_ms;
-}
-
-/* Writes the steps for one integration: sent, and if applicable duplicate and resolved. */
-static void write_integration(const struct subject *subject,
-                              const struct integration_state *integration, struct json_writer *out,
-                              struct buf *text)
-{
-    write_integration_name(text, integration);
-    const enum step_result result = describe_delivery(subject, integration, text);
-    if (integration->notified.at) {
-        buf_c(text, "; last sent");
-        listing_event_counts(text, &integration->notified);
-        append_event(text, " at ", &integration->notified);
-        append_warning(text, &integration->notified);
-    }
-    write_step(out, "sent", result, text);
-
-    if (has_duplicate(integration)) {
-        buf_str(text, integration->to.integration);
-        append_event(text, ": also notified at ", &integration->previous);
-        buf_c(text, "; replicas send duplicates if they cannot reach each other in time");
-        write_step(out, "duplicate", INFORMATIONAL, text);
-    }
-    if (reports_resolution(subject, integration)) {
-        buf_printf(text, "%.*s: ", STR_ARG(integration->to.integration));
-        write_step(out, "resolved", describe_resolution(integration, text), text);
-    }
-}
-
-/* Writes the steps for the integrations of a path. With NULL, they are those of the record. */
+/* Writes a step for each integration of a firing alert's route. */
 static void write_integrations(const struct subject *subject, const struct route_path *path,
                                struct json_writer *out, struct buf *text)
 {
-    for (const struct integration_state *integration = subject->integrations; integration;
-         integration = integration->next) {
-        if (integration->path != path)
-            continue;
-        if (!path && subject->firing) {
-            buf_c(text, "of a route that no longer matches");
-            write_step(out, "group", INFORMATIONAL, text);
-        }
-        write_integration(subject, integration, out, text);
+    for (size_t i = 0; subject->firing && i < path->lookup.logged_count; i++) {
+        buf_str(text, path->lookup.logged[i].integration);
+        write_step(out, "sent", describe_delivery(subject, &path->lookup, i, text), text);
     }
 }
 
@@ -1078,7 +737,11 @@ static void write_derived_route(struct why *why, const struct subject *subject,
                                 struct buf *text)
 {
     const struct route *route = path->lookup.route;
-    const bool is_fallback = route->kind == ROUTE_FALLBACK, used = was_used(subject, path);
+    const bool is_fallback = route->kind == ROUTE_FALLBACK;
+    bool used = false;
+    for (size_t i = 0; subject->firing && i < path->lookup.logged_count; i++)
+        used |= progress_of(subject, &path->lookup, i) != NO_RESULT;
+
     if (is_fallback)
         buf_printf(text, "%.*s if delivery to %.*s is rejected or fails for ",
                    STR_ARG(route->receiver), STR_ARG(route->primary->receiver));
@@ -1106,15 +769,6 @@ static void write_derived_route(struct why *why, const struct subject *subject,
         write_integrations(subject, path, out, text);
 }
 
-static bool was_notified_before(const struct subject *subject, wall_ms at)
-{
-    for (const struct integration_state *integration = subject->integrations; integration;
-         integration = integration->next)
-        if (notified_at(integration) && notified_at(integration) < at)
-            return true;
-    return false;
-}
-
 /* Writes the step for a firing alert, and another one if it is stale. */
 static void write_firing(struct why *why, const struct subject *subject, struct json_writer *out,
                          struct buf *text)
@@ -1124,9 +778,10 @@ static void write_firing(struct why *why, const struct subject *subject, struct 
     append_time(text, starts_in_future ? "although its start time is in the future, at " : "since ",
                 starts_at);
     append_time(text, ", last received at ", wire_time_to_ms(subject->firing->updated_at));
-    if (!starts_in_future && subject->record && was_notified_before(subject, starts_at))
+    const wall_ms notified_at = subject->deciding ? subject->deciding->notified_at : 0;
+    if (!starts_in_future && notified_at && notified_at < starts_at)
         append_time(text, "; this continues the incident that began at ",
-                    subject->record->began_at);
+                    subject->timeline.record->began_at);
     write_step(out, "firing", PASSES, text);
     if (subject->firing->stale) {
         if (subject->firing->no_data_since) {
@@ -1146,10 +801,6 @@ static void write_routing(struct why *why, const struct subject *subject, struct
                           struct buf *text)
 {
     buf_str(text, subject->muted_by.n ? subject->muted_by : STR("no silence and no inhibition"));
-    if (subject->muted_event.at && !subject->muted_by.n) {
-        append_time(text, " now; the alert was muted at ", subject->muted_event.at);
-        buf_printf(text, " %.*s", STR_ARG(subject->muted_event.text));
-    }
     write_step(out, "muted by", subject->muted_by.n ? STOPS : PASSES, text);
     if (subject->acknowledged.n) {
         buf_str(text, subject->acknowledged);
@@ -1164,58 +815,63 @@ static void write_routing(struct why *why, const struct subject *subject, struct
 }
 
 /* Writes a step for each of the alert's other incidents. */
-static void write_others(const struct subject *subject, struct json_writer *out, struct buf *text)
+static void write_others(const struct why *why, const struct subject *subject,
+                         struct json_writer *out, struct buf *text)
 {
-    for (size_t i = 0; i < subject->others_count; i++) {
-        const struct other_incident *other = &subject->others[i];
-        const wall_ms began_at = incident_shown_start(other->record, other->deciding);
-        append_time(text, "incident from ", began_at);
-        if (other->record->ended_at)
-            append_time(text, " until ", other->record->ended_at);
-        buf_c(text, ": ");
-        write_destination(text, other->deciding->to);
+    size_t count = 0;
+    for (const struct incident_record *other =
+             map64_get(&why->records.latest, subject->timeline.fp);
+         other; other = other->older) {
+        const struct incident_delivery *deciding = incident_deciding(other, /*receiver=*/STR_EMPTY);
+        if (!deciding || other == subject->timeline.record)
+            continue;
+        count++;
+        if (count > OTHERS_MAX)
+            continue;
 
-        if (other->deciding->notified_at) {
-            append_time(text, "was notified at ", other->deciding->notified_at);
-        } else {
-            const bool is_unknown =
-                incident_outcome(other->record, other->deciding) == OUTCOME_UNKNOWN;
-            buf_c(text, is_unknown ? "is not known to have been notified: " : "was not notified: ");
-            incident_write_reason(text, other->record, other->deciding);
-            if (other->muted_by.n)
-                buf_printf(text, "; muted %.*s", STR_ARG(other->muted_by));
-        }
-        step_begin(out, began_at < subject->starts_at ? "earlier" : "later", INFORMATIONAL, text);
+        const wall_ms began_at = incident_shown_start(other, deciding);
+        append_time(text, "incident from ", began_at);
+        if (other->ended_at)
+            append_time(text, " until ", other->ended_at);
+        buf_c(text, ": ");
+        timeline_append_destination(text, deciding->to);
+        timeline_append_outcome(text, other, deciding);
+        step_begin(out, began_at < subject->timeline.began_at ? "earlier" : "later", INFORMATIONAL,
+                   text);
         api_write_time(out, STR("beganAt"), wire_time_from_ms(began_at));
         jw_object_end(out);
     }
 
-    if (subject->others_total > subject->others_count) {
-        buf_printf(text, "%zu of the alert's %zu other incidents are shown; the history lists all",
-                   subject->others_count, subject->others_total);
+    if (count > OTHERS_MAX) {
+        buf_printf(text, "%d of the alert's %zu other incidents are shown; the history lists all",
+                   OTHERS_MAX, count);
         write_step(out, "more", INFORMATIONAL, text);
     }
 }
 
-/* Writes the explanation for one alert: its summary, its labels and its steps. */
-static void write_subject(struct why *why, const struct subject *subject, struct json_writer *out)
+/* Writes the explanation for one alert: its summary, labels, steps and timeline. */
+static void write_subject(struct why *why, struct subject *subject, struct json_writer *out)
 {
     struct buf text = { 0 };
     jw_object(out);
     write_summary(why, subject, &text);
-    if (why->is_shadow) {
-        if (!str_ends(buf_view(&text), STR(" ")))
-            buf_byte(&text, ' ');
+    describe_muted_resolutions(why, subject, &text);
+    if (why->listing.call->api->write_shadow_report)
         buf_c(&text, "This server is a shadow, so its own notifications were not sent.");
-    }
     jw_kv(out, STR("summary"), str_trim(buf_view(&text)));
     buf_reset(&text);
     api_write_labels(out, STR("labels"), subject->labels);
 
+    /* Only the store has annotations, and they belong to the alert's last incident. */
+    const struct dispatch_alert_row *row = row_of(why->listing.view, subject->timeline.fp);
+    if (row && subject->next_began_at == INT64_MAX)
+        api_write_labels(out, STR("annotations"),
+                         alert_annotations(row->alert, why->listing.arena));
+
     /* A firing alert has an outcome only once it is notified. */
-    if (subject->record && (!subject->firing || subject->deciding->notified_at)) {
+    if (subject->timeline.record && (!subject->firing || subject->deciding->notified_at)) {
         jw_key_object(out, STR("incident"));
-        api_write_incident(out, subject->record, subject->deciding, /*attempts=*/NULL);
+        api_write_incident(out, subject->timeline.record, subject->deciding, /*attempts=*/NULL);
         jw_object_end(out);
     } else if (!is_known_to_have_fired(subject) && !subject->rule_state.n) {
         jw_kv_bool(out, STR("notFound"), true);
@@ -1224,29 +880,16 @@ static void write_subject(struct why *why, const struct subject *subject, struct
     }
 
     jw_key_array(out, STR("steps"));
-    if (subject->firing) {
+    if (subject->firing)
         write_firing(why, subject, out, &text);
-    } else if (subject->resolved_at && subject->starts_at) {
-        append_time(&text, "from ", subject->starts_at);
-        append_time(&text, " until ", subject->resolved_at);
-        write_step(out, "fired", PASSES, &text);
-    }
-
     if (subject->rule_state.n) {
         buf_str(&text, subject->rule_state);
         write_step(out, "rule", INFORMATIONAL, &text);
     }
 
-    if (shows_routing(why, subject)) {
+    if (shows_routing(why, subject))
         write_routing(why, subject, out, &text);
-    } else if (subject->muted_event.at) {
-        append_time(&text, "at ", subject->muted_event.at);
-        buf_printf(&text, " %.*s", STR_ARG(subject->muted_event.text));
-        write_step(out, "muted", was_notified_before(subject, INT64_MAX) ? INFORMATIONAL : STOPS,
-                   &text);
-    }
-    write_integrations(subject, /*path=*/NULL, out, &text);
-    write_others(subject, out, &text);
+    write_others(why, subject, out, &text);
 
     if (why->matching.count > ALERTS_MAX && subject == &why->subjects[ALERTS_MAX - 1]) {
         buf_printf(&text,
@@ -1257,6 +900,7 @@ static void write_subject(struct why *why, const struct subject *subject, struct
     }
 
     jw_array_end(out);
+    timeline_write(&subject->timeline, out);
     api_omissions_write(&subject->omissions, why->listing.arena, out);
     jw_object_end(out);
     buf_deinit(&text);
@@ -1280,7 +924,7 @@ static struct history_omissions omissions_of(const struct why *why, const struct
                                              struct history_extent extent)
 {
     struct history_omissions omissions = { .to = why->time, .extent = extent };
-    if (subject->record && !extent.is_full)
+    if (subject->timeline.record && !extent.is_full)
         omissions.from = extent.oldest;
     return omissions;
 }
@@ -1296,16 +940,13 @@ static void on_deliveries(struct api_op *op)
     api_read_incidents(op, &why->by_fingerprint, &why->records);
     for (size_t i = 0; i < why->subjects_count; i++) {
         find_record(why, &why->subjects[i]);
-        find_integrations(why, &why->subjects[i]);
-        find_pending_resolutions(why, &why->subjects[i]);
         why->subjects[i].omissions =
             omissions_of(why, &why->subjects[i], history_view_extent(op->history));
         why->subjects[i].muted_by =
             describe_muting(why, &why->subjects[i], i == 0 ? op->deliveries.inhibited_by : 0);
     }
-    history_view_visit(op->history, read_details, why);
+    history_view_visit(op->history, read_event, why);
     history_view_free(op->history);
-    why->is_shadow = call->api->write_shadow_report != NULL;
 
     api_body_begin(call, &out);
     jw_array(&out);
@@ -1335,8 +976,10 @@ static void on_firing_history(struct api_op *op)
     struct ack_index *acks = ack_index_new(why->silences, why->listing.now);
     for (struct subject *subject = why->subjects; subject < why->subjects + why->subjects_count;
          subject++) {
-        subject->fp = labels_fingerprint(subject->labels);
-        map64_put(&why->by_fingerprint, subject->fp, subject);
+        subject->timeline.arena = why->listing.arena;
+        subject->timeline.fp =
+            subject->labels.n ? labels_fingerprint(subject->labels) : why->wanted_fp;
+        map64_put(&why->by_fingerprint, subject->timeline.fp, subject);
         why->alerts[op->deliveries.incident_alerts_count++] = labels_nflog_hash(subject->labels);
         subject->acknowledged = describe_ack(why, acks, subject);
         find_routes(why, subject);
@@ -1394,7 +1037,8 @@ void api_get_why(struct api_call *call)
     why->time = INT64_MAX;
     call->op.state = why;
     incident_set_init(&why->records, call->req->arena);
-    if (!http_param_has(&call->params, STR("filter")))
+    if (!http_param_has(&call->params, STR("filter")) &&
+        !http_param_has(&call->params, STR("fingerprint")))
         api_respond_bad(call, STR("filter: matchers for the labels of an alert are required"));
     else if (listing_param_id(call, STR("fingerprint"), &why->wanted_fp) &&
              api_event_param_time(call, STR("time"), &why->time) &&

@@ -320,6 +320,7 @@ static unsigned reported_kind(const struct incident_record *record,
     static const unsigned kinds[OUTCOMES] = { [OUTCOME_NOTIFIED] = REPORTED_NOTIFIED,
                                               [OUTCOME_MUTED] = REPORTED_MUTED,
                                               [OUTCOME_MISSED] = REPORTED_ENDED_EARLY,
+                                              [OUTCOME_BRIEF] = REPORTED_ENDED_EARLY,
                                               [OUTCOME_UNKNOWN] = REPORTED_UNKNOWN };
     if (record->gap == GAP_IN_PROGRESS && !delivery->notified_at)
         return REPORTED_OPEN;

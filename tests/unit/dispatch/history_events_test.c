@@ -101,7 +101,7 @@ static void firing_alert_last_recorded_as_resolved_is_recorded_again(void **stat
 }
 
 /* Alert a is silenced from 4s on by the fixture's user "me", and c inhibits b from 0s on. The flush
- * at 10s records both causes with their ages. Those at 40s and 70s add nothing. */
+ * at 10s records both causes. Those at 40s and 70s add nothing. */
 static void history_records_once_why_an_alert_is_muted(void **state)
 {
     (void)state;
@@ -121,13 +121,11 @@ static void history_records_once_why_an_alert_is_muted(void **state)
                         { .at = "10s",
                           .kind = HISTORY_MUTED,
                           .alert = "a",
-                          .began_s_ago = 6,
                           .text = FORMAT("by silence %.*s of me", STR_ARG(id)) },
                         { .at = "10s",
                           .kind = HISTORY_MUTED,
                           .alert = "b",
-                          .began_s_ago = 10,
-                          .text = "by an inhibition rule, because of Alert on name=c" });
+                          .text = "by an inhibition rule, because of Alert on name=c (critical)" });
 }
 
 /* The child route is always muted. It inherits the fixture's
@@ -148,8 +146,27 @@ static void history_names_the_time_interval_that_mutes_an_alert(void **state)
                         { .at = "10s",
                           .kind = HISTORY_MUTED,
                           .alert = "a",
-                          .began_s_ago = 10,
                           .text = "for primary by the time interval always" });
+}
+
+/* The flush at 10s retries until 40s, and only then adds the event. */
+static void muting_is_dated_from_the_start_of_a_failing_flush(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_wait = "10s", .group_interval = "30s");
+    primary_receiver.outcome = SEND_RETRY;
+    const struct str id = silence_for("name=a", "1h");
+
+    FIRE("name=a");
+    FIRE("name=b");
+    run_until("1m");
+
+    EXPECT_HISTORY_FROM("11s", { .at = "40s",
+                                 .kind = HISTORY_MUTED,
+                                 .alert = "a",
+                                 .began_s_ago = 30,
+                                 .text = FORMAT("by silence %.*s of me", STR_ARG(id)) });
 }
 
 static void history_records_at_most_1000_muted_alerts_per_flush(void **state)
@@ -168,7 +185,6 @@ static void history_records_at_most_1000_muted_alerts_per_flush(void **state)
     EXPECT_HISTORY_FROM("11s", { .at = "40s",
                                  .kind = HISTORY_MUTED,
                                  .alert = "1001",
-                                 .began_s_ago = 40,
                                  .text = "for primary by the time interval always" });
 }
 
@@ -233,6 +249,7 @@ int main(void)
         TEST(firing_alert_last_recorded_as_resolved_is_recorded_again),
         TEST(history_records_once_why_an_alert_is_muted),
         TEST(history_names_the_time_interval_that_mutes_an_alert),
+        TEST(muting_is_dated_from_the_start_of_a_failing_flush),
         TEST(history_records_at_most_1000_muted_alerts_per_flush),
         TEST(history_events_have_full_alert_age_and_lowest_silence_id),
         TEST(resolved_alert_is_not_recorded_as_muted),

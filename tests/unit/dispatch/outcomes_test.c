@@ -46,22 +46,24 @@ static struct report read_report(void)
 }
 
 struct outcome_counts {
-    size_t notified, muted, missed, unknown;
+    size_t notified, muted, brief, missed, unknown;
 };
 
-static const char *format_counts(size_t notified, size_t muted, size_t missed, size_t unknown)
+static const char *format_counts(size_t notified, size_t muted, size_t brief, size_t missed,
+                                 size_t unknown)
 {
-    return FORMAT("%zu notified, %zu muted, %zu missed, %zu unknown", notified, muted, missed,
-                  unknown);
+    return FORMAT("%zu notified, %zu muted, %zu brief, %zu missed, %zu unknown", notified, muted,
+                  brief, missed, unknown);
 }
 
 static void expect_outcomes(struct outcome_counts expected)
 {
     const struct report report = read_report();
-    assert_string_equal(
-        format_counts(report.counts[OUTCOME_NOTIFIED], report.counts[OUTCOME_MUTED],
-                      report.counts[OUTCOME_MISSED], report.counts[OUTCOME_UNKNOWN]),
-        format_counts(expected.notified, expected.muted, expected.missed, expected.unknown));
+    assert_string_equal(format_counts(report.counts[OUTCOME_NOTIFIED], report.counts[OUTCOME_MUTED],
+                                      report.counts[OUTCOME_BRIEF], report.counts[OUTCOME_MISSED],
+                                      report.counts[OUTCOME_UNKNOWN]),
+                        format_counts(expected.notified, expected.muted, expected.brief,
+                                      expected.missed, expected.unknown));
 }
 #define EXPECT_OUTCOMES(...) expect_outcomes((struct outcome_counts){ __VA_ARGS__ })
 #define EXPECT_NO_OUTCOMES() EXPECT_OUTCOMES(0)
@@ -154,7 +156,7 @@ static void incident_between_two_flushes_ends_early(void **state)
     FIRE("alertname=A,name=brief", .ends_at = "2m");
     run_until("7m");
 
-    EXPECT_OUTCOMES(.notified = 1, .missed = 1);
+    EXPECT_OUTCOMES(.notified = 1, .brief = 1);
     assert_int_equal(latest_outcome()->reason, REASON_NO_FLUSH);
     assert_int_equal(latest_delay_ms(), -1);
     const bool warns_about_receiver = dispatch_take_failing_receivers(
@@ -179,7 +181,7 @@ static void incident_that_begins_while_a_resolution_is_sent_counts(void **state)
     assert_int_equal(latest_delay_ms(), to_ms("10m40s") - to_ms("5m35s"));
 }
 
-/* The first firing of the flapping alert ends within group_wait ("missed"). Its second firing
+/* The first firing of the flapping alert ends within group_wait ("brief"). Its second firing
  * and the steady alert are notified. */
 static void unsent_incident_that_refires_during_its_flush_counts_twice(void **state)
 {
@@ -194,7 +196,7 @@ static void unsent_incident_that_refires_during_its_flush_counts_twice(void **st
     FIRE("alertname=A,name=flapping");
     run_until("6m");
 
-    EXPECT_OUTCOMES(.notified = 2, .missed = 1);
+    EXPECT_OUTCOMES(.notified = 2, .brief = 1);
 }
 
 /* Each case fires an alert that is muted in a different way until it ends. The critical alert is
@@ -477,7 +479,7 @@ static void lose_peer(void)
 }
 
 /* Both alerts end within this replica's group_wait. A peer pages a, so only b has the outcome
- * "missed", which means that it ended before anybody was notified. */
+ * "brief", which means that it ended before anybody was notified. */
 static void late_delivery_by_a_peer_counts(void **state)
 {
     (void)state;
@@ -487,12 +489,14 @@ static void late_delivery_by_a_peer_counts(void **state)
     FIRE("alertname=A,name=a", .ends_at = "10s");
     FIRE("alertname=A,name=b", .ends_at = "20s");
     run_until("1m20s");
-    EXPECT_OUTCOMES(.unknown = 2); /* The peer may still be sending them. */
+    EXPECT_OUTCOMES(.brief = 2);
+    assert_int_equal(latest_record()->gap, GAP_IN_PROGRESS); /* The peer may be sending them. */
 
     PEER_NOTIFIES(.group_key = GROUP_OF_A, .firing = { "alertname=A,name=a" });
     run_until("6m20s");
 
-    EXPECT_OUTCOMES(.notified = 1, .missed = 1);
+    EXPECT_OUTCOMES(.notified = 1, .brief = 1);
+    assert_int_equal(latest_record()->gap, GAP_NONE);
 }
 
 /* The alert ends within group_wait, so only the peer sends it. `crossed` means that another replica
@@ -532,7 +536,7 @@ static void page_of_a_peer_counts_for_an_incident_that_began_in_the_peer_wait(vo
 }
 
 /* The alert ends unsent at 10s. A peer may retry for group_interval after its peer wait of 15s, and
- * its log entry gets 5s to arrive. The outcome is thus unknown until 5m30s. */
+ * its log entry gets 5s to arrive. The outcome is thus provisional until 5m30s. */
 static void unsent_incident_is_settled_when_no_peer_can_still_send_it(void **state)
 {
     (void)state;
@@ -544,10 +548,12 @@ static void unsent_incident_is_settled_when_no_peer_can_still_send_it(void **sta
     reload_same_config(); /* This does not affect the wait. */
 
     run_until("5m29s");
-    EXPECT_OUTCOMES(.unknown = 1);
+    EXPECT_OUTCOMES(.brief = 1);
+    assert_int_equal(latest_record()->gap, GAP_IN_PROGRESS);
 
     run_until("5m31s");
-    EXPECT_OUTCOMES(.missed = 1);
+    EXPECT_OUTCOMES(.brief = 1);
+    assert_int_equal(latest_record()->gap, GAP_NONE);
 }
 
 /* A peer has sent an earlier firing of the alert, but no resolution. The new firing looks like a
@@ -652,7 +658,7 @@ static void no_miss_is_claimed_for_a_period_that_includes_a_page(void **state)
 static void miss_is_known_if_the_incident_began_after_the_last_page(void **state)
 {
     (void)state;
-    assert_int_equal(outcome_after_firing_again("5m59s"), OUTCOME_MISSED);
+    assert_int_equal(outcome_after_firing_again("5m59s"), OUTCOME_BRIEF);
 }
 
 /* The peer's log entry lists four alerts, of which it sent two. Alert a was sent (notified), and c
@@ -753,7 +759,7 @@ static void suspension_without_peers_leaves_the_outcome_known(void **state)
     SEND_EVENT(.kind = DISPATCH_PAUSED, .paused_at = unix_ms_at("15s"));
     run_until("1m");
 
-    EXPECT_OUTCOMES(.missed = 1);
+    EXPECT_OUTCOMES(.brief = 1);
 }
 
 /* ---- Reloads and restarts ---- */
@@ -931,7 +937,7 @@ static void muting_that_begins_after_the_end_does_not_hide_a_miss(void **state)
     FIRE("alertname=A,severity=critical");
     run_until("7m");
 
-    EXPECT_OUTCOMES(.notified = 2, .missed = 2);
+    EXPECT_OUTCOMES(.notified = 2, .brief = 2);
 }
 
 /* The record stays open for over a group_interval after the alert ends, in case a peer sends it. It
@@ -970,7 +976,7 @@ static void no_miss_is_claimed_during_a_partition(void **state)
     run_until("11m");
     FIRE("alertname=B", .ends_at = "11m10s");
     run_until("20m");
-    EXPECT_OUTCOMES(.unknown = 1, .missed = 1);
+    EXPECT_OUTCOMES(.unknown = 1, .brief = 1);
 }
 
 /* ---- Routes ---- */

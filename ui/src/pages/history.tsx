@@ -1,21 +1,21 @@
-/* The History page. It lists the incidents of a period on a timeline, each with who was notified
- * and when, or why nobody was. A row opens the events of its incident. */
+/* The History page. It lists the incidents of a period on a time axis, each with who was notified
+ * and when, or why nobody was. A row opens the timeline of its incident. */
 import { useState } from "preact/hooks";
 import { get, useLive, useTocsinApi } from "../api";
-import { Empty, LabelList, Loaded, ServerText, Time } from "../parts";
+import { filterParams, fromLabels } from "../matchers";
+import { Empty, LabelList, Loaded, Severity, Time } from "../parts";
 import { type Place, labelsLink, withParams } from "../router";
 import { formatDuration, formatIso, formatTime, now } from "../time";
-import type { HistoryEvent, Labels } from "../types";
+import type { Labels } from "../types";
 import { destinationName } from "../words";
 import { Controls, MISSED, apiParams, formatCount, periodOf, select } from "./history_parts";
-import { Warnings, incidentWhyLink } from "./why";
+import { IncidentTimeline, Warnings, type Why, incidentWhyLink } from "./why";
 
 const REFRESH_MS = 30_000;
 const PAGE_INCIDENTS = 50;
-const EVENTS_MAX = 200;
 
 /* The choices of the outcome filter, with their URL parameters. */
-const NO_OUTCOME = { outcome: null, fold: null, failed: null };
+const NO_OUTCOME = { outcome: null, failed: null };
 const OUTCOMES: Record<string, Record<string, string | null>> = {
   All: NO_OUTCOME,
   Notified: { ...NO_OUTCOME, outcome: "notified" },
@@ -26,7 +26,7 @@ const OUTCOMES: Record<string, Record<string, string | null>> = {
 
 interface Delivery {
   receiver: string;
-  outcome: "notified" | "muted" | "missed" | "unknown" | "waiting";
+  outcome: "notified" | "muted" | "brief" | "missed" | "unknown" | "waiting";
   kind?: "escalation" | "fallback";
   notifiedAt?: string;
   reason?: string;
@@ -42,89 +42,29 @@ interface Incident {
   beganAt: string;
   endedAt?: string;
   firing?: boolean;
-  nextBeganAt?: string;
   deliveries: Delivery[];
 }
 interface IncidentPage {
   incidents: Incident[];
   total: number;
-  folded: number;
   next?: string;
   warnings?: string[];
 }
 
 const countIncidents = (count: number) => `${formatCount(count)} incident${count === 1 ? "" : "s"}`;
 
-/* ---- Events ---- */
+/* ---- The list ---- */
 
-/* Removes the label set from the text of an event, because the row names the alert. */
-const textOf = (event: HistoryEvent) =>
-  Object.keys(event.labels).length
-    ? event.text.replace(/ \{(?:[^"}]|"(?:[^"\\]|\\.)*")*\}/, "")
-    : event.text;
-
-interface Run {
-  event: HistoryEvent; // the first one
-  times: number;
-  until: string;
-}
-
-/* Orders events oldest first, and collapses the equal failures of one integration into one row. */
-function runsOf(newestFirst: HistoryEvent[]): Run[] {
-  const runs: Run[] = [];
-  const lastRuns = new Map<string | undefined, Run>();
-  for (const event of [...newestFirst].reverse()) {
-    const last = lastRuns.get(event.receiver);
-    if (!event.ok && last?.event.text === event.text) {
-      last.times++;
-      last.until = event.at;
-    } else {
-      const run = { event, times: 1, until: event.at };
-      runs.push(run);
-      lastRuns.set(event.receiver, run);
-    }
-  }
-  return runs;
-}
-
-const EventRow = ({ event, times, until }: Run) => (
-  <li data-outcome={event.ok ? undefined : "missed"}>
-    <Time at={event.at} seconds />
-    <span>
-      <ServerText text={textOf(event)} />{" "}
-      {times > 1 ? (
-        <b>
-          {times} times until <Time at={until} seconds />
-        </b>
-      ) : (
-        <span class="dim">{event.host ?? event.node}</span>
-      )}
-    </span>
-  </li>
-);
-
-function Events({ incident }: { incident: Incident }) {
-  const { fingerprint, labels, beganAt, nextBeganAt } = incident;
-  const params = new URLSearchParams({ fingerprint, from: beganAt, limit: String(EVENTS_MAX) });
-  if (nextBeganAt) params.set("to", formatIso(Date.parse(nextBeganAt) - 1));
-  const live = useTocsinApi<{ events: HistoryEvent[]; next?: string }>(
-    "events?" + params,
-    REFRESH_MS,
-  );
+function Details({ incident }: { incident: Incident }) {
+  const { fingerprint, labels, beganAt } = incident;
+  const params = filterParams(fromLabels(labels));
+  params.set("fingerprint", fingerprint);
+  params.set("time", beganAt);
+  const live = useTocsinApi<Why[]>("why?" + params, REFRESH_MS);
   return (
     <div class="events">
       <LabelList labels={labels} />
-      <Loaded live={live}>
-        {({ events, next }) => (
-          <ol>
-            {next && <li class="dim">Only the last {EVENTS_MAX} events are shown.</li>}
-            {!events.length && <li class="dim">The history has no events of this incident.</li>}
-            {runsOf(events).map((run) => (
-              <EventRow {...run} />
-            ))}
-          </ol>
-        )}
-      </Loaded>
+      <Loaded live={live}>{([why]) => <IncidentTimeline why={why} />}</Loaded>
       {Object.keys(labels).length > 0 && (
         <>
           <a href={incidentWhyLink(labels, beganAt) + "&fingerprint=" + fingerprint}>Why</a> ·{" "}
@@ -135,9 +75,7 @@ function Events({ incident }: { incident: Incident }) {
   );
 }
 
-/* ---- The timeline ---- */
-
-/* The times at the two ends of the timeline, in Unix milliseconds. */
+/* The times at the two ends of the axis, in Unix milliseconds. */
 interface Axis {
   from: number;
   to: number;
@@ -185,7 +123,8 @@ function DeliveryLine({ delivery }: { delivery: Delivery }) {
       {lastSentAt && `, last at ${formatTime(lastSentAt, true)}`}
       {failedAt && (
         <span data-outcome="missed">
-          , failed at {formatTime(failedAt, true)} ({error})
+          , {failedAt < notifiedAt! ? "after failing since" : "failed at"}{" "}
+          {formatTime(failedAt, true)} ({error})
         </span>
       )}
     </span>
@@ -204,7 +143,10 @@ function IncidentRow({ incident, axis }: { incident: Incident; axis: Axis }) {
     <details onToggle={(event) => setIsOpen(event.currentTarget.open)}>
       <summary class="incident-row">
         <span class="incident-name">
-          <b>{incident.name}</b>
+          <span>
+            <b>{incident.name}</b>{" "}
+            {incident.labels.severity && <Severity labels={incident.labels} />}
+          </span>
           <small class="dim">
             <Time at={incident.beganAt} seconds />
             {describeEnd(incident)}
@@ -217,12 +159,12 @@ function IncidentRow({ incident, axis }: { incident: Incident; axis: Axis }) {
           ))}
         </span>
       </summary>
-      {isOpen && <Events incident={incident} />}
+      {isOpen && <Details incident={incident} />}
     </details>
   );
 }
 
-function Timeline({ page, period }: { page: IncidentPage; period: Axis }) {
+function IncidentList({ page, period }: { page: IncidentPage; period: Axis }) {
   const axis = axisOf(page.incidents, period);
   const isShort = axis.to - axis.from < 600_000;
   return (
@@ -291,7 +233,7 @@ const OutcomeFilter = ({ place }: { place: Place }) => (
 export default function HistoryPage({ place }: { place: Place }) {
   const span = place.params.get("span") ?? "1d";
   const load = (signal: AbortSignal) => {
-    const params = apiParams(place, ["receiver", "to", "outcome", "fold", "failed", "cursor"], {
+    const params = apiParams(place, ["receiver", "to", "outcome", "search", "failed", "cursor"], {
       from: formatIso(periodOf(place, span).from),
       limit: String(PAGE_INCIDENTS),
     });
@@ -299,21 +241,17 @@ export default function HistoryPage({ place }: { place: Place }) {
   };
   return (
     <>
-      <Controls place={place} span={span}>
+      <Controls place={place} span={span} hasSearch>
         <OutcomeFilter place={place} />
       </Controls>
       <Loaded live={useLive(load, place.query, REFRESH_MS)}>
         {(page) => (
           <>
             <Warnings warnings={page.warnings} />
-            {page.folded > 0 && (
-              <p>
-                {countIncidents(page.folded)} ended before the first flush.{" "}
-                <a href={withParams(place, { fold: null, cursor: null })}>Show</a>
-              </p>
+            {page.incidents.length > 0 && (
+              <IncidentList page={page} period={periodOf(place, span)} />
             )}
-            {page.incidents.length > 0 && <Timeline page={page} period={periodOf(place, span)} />}
-            {page.incidents.length + page.folded === 0 && (
+            {page.incidents.length === 0 && (
               <Empty title="No incidents match">Choose a longer period, or remove a filter.</Empty>
             )}
             <Pager place={place} page={page} />

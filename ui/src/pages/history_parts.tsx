@@ -30,7 +30,7 @@ export interface Row {
   firingMs: number;
   acks: number;
   medianAckMs: number;
-  incidents: Record<"notified" | "muted" | "missed" | "unknown", number>;
+  incidents: Record<"notified" | "muted" | "brief" | "missed" | "unknown", number>;
   series: { notifications: number[] };
 }
 export interface Ranking {
@@ -54,7 +54,7 @@ const SELECTION = ["filter", "receiver", "span", "from", "to"];
 export const ROWS_MAX = 200;
 
 /* The URL parameters that select the incidents that have reached nobody. */
-export const MISSED = { outcome: "missed,unknown,waiting", fold: "true" };
+export const MISSED = { outcome: "missed,unknown,waiting" };
 
 export const formatCount = (count: number) => count.toLocaleString("en-US");
 
@@ -140,13 +140,17 @@ function ReceiverFilter({ place }: { place: Place }) {
 export function Controls({
   place,
   span,
+  hasSearch,
   children,
 }: {
   place: Place;
   span: string;
+  hasSearch?: boolean;
   children?: ComponentChildren;
 }) {
   const filter = filterOf(place.query);
+  const search = place.params.get("search") ?? "";
+  const find = (text: string) => navigate(withParams(place, { search: text, cursor: null }), true);
   return (
     <>
       <div class="tabs">
@@ -163,8 +167,14 @@ export function Controls({
         matchers={filter.matchers}
         rest={filter.rest}
         setMatchers={(matchers) =>
-          select(place, { filter: matchers.length ? formatFilter(matchers) : null })
+          select(place, {
+            filter: matchers.length ? formatFilter(matchers) : null,
+            // The text in the field has become the new matcher.
+            search: matchers.length > filter.matchers.length ? null : search,
+          })
         }
+        search={search}
+        find={hasSearch ? find : undefined}
       />
       <div class="tools">
         <ReceiverFilter place={place} />

@@ -9,7 +9,7 @@ import {
   Severity,
   Time,
   alertsCount,
-  isLink,
+  runbookOf,
   severityStyle,
   textsOf,
 } from "../parts";
@@ -68,11 +68,6 @@ export const describeCounts = ({ counts }: Incident) =>
     .filter(([, count]) => count > 0)
     .map(([state, count]) => `${count} ${state === "active" ? "firing" : state}`)
     .join(", ");
-
-const runbookOf = (annotations: Labels) =>
-  Object.entries(annotations).find(
-    ([name, value]) => /runbook|playbook/i.test(name) && isLink([name, value]),
-  )?.[1];
 
 export function MemberState({ member, acks }: { member: Member; acks: Acks }) {
   return member.resolvedAt ? (

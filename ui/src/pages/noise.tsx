@@ -91,7 +91,7 @@ const FIRING_TIME: Column = {
 const formatDelay = (ms: number) => (ms < 1000 ? "< 1s" : formatOptional(ms));
 
 function Outcomes({ place, span, report }: { place: Place; span: string; report: Report }) {
-  const { notified, muted, missed, unknown } = report.total.incidents;
+  const { notified, muted, brief, missed, unknown } = report.total.incidents;
   const missedLink = selectionLink("history", place, { ...MISSED, span });
   return (
     <ul class="noise-totals">
@@ -101,6 +101,9 @@ function Outcomes({ place, span, report }: { place: Place; span: string; report:
       </li>
       <li class="history-panel">
         Muted <b>{formatCount(muted)}</b> <small class="dim">until they ended</small>
+      </li>
+      <li class="history-panel">
+        Brief <b>{formatCount(brief)}</b> <small class="dim">ended before the first flush</small>
       </li>
       <li class="history-panel">
         <a href={missedLink}>Missed</a> <b>{formatCount(missed)}</b>{" "}

@@ -3,7 +3,16 @@
 import { useTocsinApi } from "../api";
 import { filterOf, filterParams, formatFilter } from "../matchers";
 import { alertText } from "../naming";
-import { Empty, LabelList, Loaded, ServerText } from "../parts";
+import {
+  Empty,
+  ExternalLink,
+  LabelList,
+  Loaded,
+  ServerText,
+  Time,
+  runbookOf,
+  summaryOf,
+} from "../parts";
 import { type Place, navigate, labelsLink, withParams } from "../router";
 import type { Labels, Matcher } from "../types";
 import { FilterBox } from "./alerts";
@@ -15,10 +24,12 @@ interface Step {
   route?: number;
   beganAt?: string;
 }
-interface Why {
+export interface Why {
   summary: string;
   labels: Labels;
+  annotations?: Labels;
   steps: Step[];
+  timeline: { at: string; event: string; text: string }[];
   warnings?: string[];
 }
 
@@ -33,6 +44,31 @@ export const Warnings = ({ warnings = [] }: { warnings?: string[] }) =>
       <ServerText text={warnings.join(" ")} />
     </p>
   ) : null;
+
+/* Lists what happened to an incident, below the alert's summary and runbook. */
+export function IncidentTimeline({ why }: { why: Why }) {
+  const summary = summaryOf(why.annotations ?? {});
+  const runbook = runbookOf(why.annotations ?? {});
+  return (
+    <>
+      {(summary || runbook) && (
+        <p>
+          {summary} {runbook && <ExternalLink href={runbook.trim()}>Runbook</ExternalLink>}
+        </p>
+      )}
+      <ol class="incident-timeline" aria-label="Timeline">
+        {why.timeline.map(({ at, event, text }) => (
+          <li data-event={event}>
+            <Time at={at} seconds /> <b>{event}</b>{" "}
+            <span>
+              <ServerText text={text} />
+            </span>
+          </li>
+        ))}
+      </ol>
+    </>
+  );
+}
 
 /* Makes a route key readable by removing the root route's empty matcher list, with which every
  * key begins. */
@@ -126,6 +162,12 @@ export function Explanations({
                 </li>
               ))}
             </ol>
+            {explanation.timeline.length > 0 && (
+              <>
+                <h3>Timeline</h3>
+                <IncidentTimeline why={explanation} />
+              </>
+            )}
             <Warnings warnings={explanation.warnings} />
             <p>
               <a href={labelsLink("history", explanation.labels) + "&span=30d"}>Alert history</a> ·{" "}

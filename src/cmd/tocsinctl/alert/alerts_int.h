@@ -67,4 +67,9 @@ void alerts_matchers_query(const struct matchers *matchers, struct buf *query);
 /* Returns an equality matcher for each label of the alert. */
 struct matchers alerts_matchers(struct ctl *ctl, const struct shown_alert *alert);
 
+/* Appends an RFC 3339 time of an incident. The default format is never relative, because people
+ * compare these times with logs. It omits the date on the day of `start`, unless that is NULL. */
+void alerts_write_time(struct ctl *ctl, struct buf *out, struct str text,
+                       const struct go_time *start);
+
 #endif

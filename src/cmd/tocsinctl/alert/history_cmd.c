@@ -30,14 +30,13 @@ static const struct flag alert_history_flags[] = {
              "List only the incidents of the receiver with this name, with their outcome there.",
              .placeholder = "NAME"),
     CTL_FLAG(STR, struct history_flags, outcome, "outcome", 0, NULL,
-             "List only these outcomes, separated by commas: notified, muted, missed, unknown or "
-             "waiting.",
+             "List only these outcomes, separated by commas: notified, muted, brief, missed, "
+             "unknown or waiting. With notified, a notification must be within the period.",
              .placeholder = "OUTCOMES"),
     CTL_FLAG(BOOL, struct history_flags, missed, "missed", 0, "false",
-             "Like --outcome=missed,unknown,waiting, but the table only counts the incidents that "
-             "ended before their first flush."),
+             "Like --outcome=missed,unknown,waiting."),
     CTL_FLAG(BOOL, struct history_flags, failed, "failed", 0, "false",
-             "List only incidents whose last attempt at an integration failed."),
+             "List only incidents with a failed attempt, even if a later one succeeded."),
 };
 static const struct command_arg alert_history_args[] = {
     MATCHER_ARG(struct history_flags, matchers),
@@ -95,8 +94,6 @@ static bool make_path(struct ctl *ctl, const struct history_flags *flags, struct
         http_form_add(&path, "outcome", flags->outcome);
     if (flags->missed)
         buf_c(&path, "&outcome=missed,unknown,waiting");
-    if (flags->missed && !prints_json(ctl))
-        buf_c(&path, "&fold=true");
     if (flags->failed)
         buf_c(&path, "&failed=true");
     *out = arena_str_take(ctl->arena, &path);
@@ -136,9 +133,7 @@ static json_t *fetch_incidents(struct ctl *ctl, const struct history_flags *flag
 
 /* ---- The table ---- */
 
-/* Appends a time of an incident. The default format is never relative, because people compare these
- * times with logs. It omits the date on the day of `start`, unless that is NULL. */
-static void write_time(struct ctl *ctl, struct buf *out, struct str text,
+void alerts_write_time(struct ctl *ctl, struct buf *out, struct str text,
                        const struct go_time *start)
 {
     struct go_time time;
@@ -168,14 +163,16 @@ static void write_delivery(struct ctl *ctl, struct buf *out, const json_t *deliv
     }
 
     buf_c(out, " at ");
-    write_time(ctl, out, js_str(delivery, "notifiedAt"), start);
+    alerts_write_time(ctl, out, js_str(delivery, "notifiedAt"), start);
     if (js_str(delivery, "lastSentAt").n) {
         buf_c(out, ", last at ");
-        write_time(ctl, out, js_str(delivery, "lastSentAt"), start);
+        alerts_write_time(ctl, out, js_str(delivery, "lastSentAt"), start);
     }
     if (js_str(delivery, "failedAt").n) {
-        buf_c(out, ", failed at ");
-        write_time(ctl, out, js_str(delivery, "failedAt"), start);
+        const bool was_late =
+            str_cmp(js_str(delivery, "failedAt"), js_str(delivery, "notifiedAt")) < 0;
+        buf_c(out, was_late ? ", after failing since " : ", failed at ");
+        alerts_write_time(ctl, out, js_str(delivery, "failedAt"), start);
         buf_printf(out, " (%.*s)", STR_ARG(js_str(delivery, "error")));
     }
 }
@@ -188,12 +185,14 @@ static bool add_row(struct ctl *ctl, struct ctl_table *table, const json_t *inci
         return false;
 
     ctl_table_cell(table, ctl_one_line(ctl->arena, js_str(incident, "name")));
-    write_time(ctl, &text, js_str(incident, "beganAt"), /*start=*/NULL);
+    const struct str severity = js_str(js_at(incident, "labels"), "severity");
+    ctl_table_cell(table, severity.n ? ctl_one_line(ctl->arena, severity) : STR("-"));
+    alerts_write_time(ctl, &text, js_str(incident, "beganAt"), /*start=*/NULL);
     ctl_table_take(table, &text);
     if (js_bool(incident, "firing"))
         buf_c(&text, "firing");
     else
-        write_time(ctl, &text, js_str(incident, "endedAt"), &start);
+        alerts_write_time(ctl, &text, js_str(incident, "endedAt"), &start);
     ctl_table_take(table, &text);
 
     const json_t *deliveries = js_at(incident, "deliveries");
@@ -208,7 +207,7 @@ static bool add_row(struct ctl *ctl, struct ctl_table *table, const json_t *inci
 
 static bool print_table(struct ctl *ctl, const json_t *incidents)
 {
-    static const char *const titles[] = { "Alert", "Start (UTC)", "End", "Outcome" };
+    static const char *const titles[] = { "Alert", "Severity", "Start (UTC)", "End", "Outcome" };
     struct ctl_table table;
     ctl_table_init(&table, ctl->arena, ARRAY_LEN(titles));
     for (size_t i = 0; i < ARRAY_LEN(titles); i++)
@@ -232,13 +231,7 @@ static void print_note(struct ctl *ctl, struct str text)
 /* States what the list lacks. `page` is the last response. */
 static void print_notes(struct ctl *ctl, const json_t *page, size_t listed_count)
 {
-    const long long folded = js_i64(page, "folded"), total = js_i64(page, "total");
-    if (folded > 0)
-        print_note(
-            ctl, arena_printf(
-                     ctl->arena,
-                     "%lld incident%s ended before the first flush (see --outcome=missed,unknown).",
-                     folded, folded == 1 ? "" : "s"));
+    const long long total = js_i64(page, "total");
     if (js_str(page, "next").n)
         print_note(ctl, arena_printf(
                             ctl->arena,
@@ -260,7 +253,7 @@ static int run_alert_history(struct ctl *ctl)
 
     json_t *incidents = json_array();
     json_t *page = fetch_incidents(ctl, flags, incidents);
-    bool ok = page && (json_array_size(incidents) > 0 || js_i64(page, "folded") > 0 ||
+    bool ok = page && (json_array_size(incidents) > 0 ||
                        ctl_check_receiver(ctl, flags->receiver, CTL_RECEIVER_NAME));
     if (ok && prints_json(ctl)) {
         buf_str(&ctl->out, js_format(ctl->arena, incidents));

@@ -88,8 +88,8 @@ static void print_outcomes(struct ctl *ctl, const json_t *report)
     const long long missed = js_i64(incidents, "missed"), unknown = js_i64(incidents, "unknown");
     buf_printf(&ctl->out,
                "Incidents that were notified or have ended: %lld notified, %lld muted, %lld "
-               "missed, %lld unknown%s\n",
-               notified, muted, missed, unknown,
+               "brief, %lld missed, %lld unknown%s\n",
+               notified, muted, (long long)js_i64(incidents, "brief"), missed, unknown,
                missed + unknown > 0 ? " (see alert history --missed)" : "");
     if (json_object_get(report, "medianDelayMs"))
         buf_printf(&ctl->out, "Time to the first notification: median %.1fs, longest %.1fs\n",

@@ -110,7 +110,43 @@ static const char *step_mark(const json_t *step)
 
 static struct str name_of(struct ctl *ctl, const json_t *explanation)
 {
-    return naming_alert_text(ctl->arena, ctl_json_labels(ctl->arena, explanation, "labels"));
+    return naming_alert_with_severity(ctl->arena,
+                                      ctl_json_labels(ctl->arena, explanation, "labels"));
+}
+
+static void print_annotation(struct ctl *ctl, const char *title, struct str value)
+{
+    if (value.n)
+        print_line(ctl, arena_printf(ctl->arena, "%s: %.*s", title, STR_ARG(str_trim(value))));
+}
+
+/* Prints the alert's summary and runbook, and a line for each entry of its timeline. */
+static void print_timeline(struct ctl *ctl, const json_t *explanation)
+{
+    const json_t *annotations = js_at(explanation, "annotations");
+    const struct str runbook = js_str(annotations, "runbook_url");
+    print_annotation(ctl, "Summary", js_str(annotations, "summary"));
+    print_annotation(ctl, "Runbook", runbook.n ? runbook : js_str(annotations, "runbook"));
+
+    const json_t *timeline = js_at(explanation, "timeline");
+    struct str last_day = STR_EMPTY;
+    for (size_t i = 0; i < json_array_size(timeline); i++) {
+        const json_t *entry = json_array_get(timeline, i);
+        const struct str at = js_str(entry, "at"), day = str_sub(at, 0, sizeof "2006-01-02" - 1);
+        struct go_time time;
+        if (!ctl_parse_time(at, &time, &(struct err){ 0 }))
+            continue;
+        if (!str_eq(day, last_day))
+            buf_printf(&ctl->out, "Timeline of %.*s (UTC):\n", STR_ARG(day));
+        last_day = day;
+
+        struct buf line = { 0 };
+        buf_c(&line, "  ");
+        alerts_write_time(ctl, &line, at, &time);
+        buf_printf(&line, "  %-12.*s  %.*s", STR_ARG(js_str(entry, "event")),
+                   STR_ARG(js_str(entry, "text")));
+        alerts_print_sentence(ctl, arena_str_take(ctl->arena, &line));
+    }
 }
 
 /* Prints one element of `all`. Its labels are shown on request, or if its name is ambiguous. */
@@ -138,6 +174,7 @@ static void print_explanation(struct ctl *ctl, const json_t *all, const json_t *
                                                 STR_ARG(js_str(step, "step")),
                                                 STR_ARG(js_str(step, "text"))));
     }
+    print_timeline(ctl, explanation);
 
     const json_t *warnings = js_at(explanation, "warnings");
     for (size_t i = 0; i < json_array_size(warnings); i++)
@@ -196,8 +233,9 @@ const struct command alert_why_command = {
     ARGS(alert_why_args),
     .help = "Explain why an alert was or was not notified.\n\n"
             "For a firing alert, the output shows its route and group, what mutes it, and the last "
-            "result of each integration. An incident that has ended is explained from its record. "
-            "The alert's other incidents follow. If no alert has had the labels, the output shows "
+            "result of each integration. The alert's other incidents follow, and then the "
+            "timeline of this one: muting, failures, notifications, acknowledgements and its end. "
+            "If no alert has had the labels, the output shows "
             "how one would be routed.\n\n" MATCHER_SYNTAX,
     .examples = "% alert why DiskFull instance=db1\n"
                 "% alert why DiskFull --time=2030-01-31T03:15:00Z",
