@@ -10,6 +10,7 @@ enum dropped_state {
     DROPPED_NFLOG_ENTRY,     /* An entry, or a part of one, that is too large to encode. */
     DROPPED_JOURNAL_RECORD,  /* A change that the buffer of a failing disk has no room for. */
     DROPPED_HISTORY_BLOCK,   /* The oldest events of a full history. */
+    DROPPED_HISTORY_EVENT,   /* An event that could not be stored, written or sent to a peer. */
     DROPPED_PEER,            /* An entry in a full table of peers. */
     DROPPED_PROCESS_MESSAGE, /* Alerts or gossip between the main and the metrics process. */
     DROPPED_STATES

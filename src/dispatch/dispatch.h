@@ -220,6 +220,13 @@ bool dispatch_would_inhibit(struct dispatch *dispatcher, struct wire_time now, s
 
 struct outcome_stats *dispatch_outcome_stats(struct dispatch *dispatcher);
 
+/* Prepares the history for a peer that has started, and keeps no records of alerts that have
+ * already ended. Writes the records whose end no flush has found yet. From now on, the events of
+ * all incidents that have ended by `now` go to `share`, which must add them to the history and
+ * broadcast them. `arg` must be valid as long as the history is set. */
+void dispatch_share_ended_incidents(struct dispatch *dispatcher, struct wire_time now,
+                                    history_event_fn *share, void *arg);
+
 /* Copies the last unsettled record of the alert with this labels_nflog_hash() into the arena. The
  * result is zeroed if there is none. It has an end if the alert is resolved at `now`. */
 struct incident_record dispatch_read_incident(const struct dispatch *dispatcher,

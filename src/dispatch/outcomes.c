@@ -118,7 +118,9 @@ static void free_record(struct dispatch *dispatcher, struct incident_record *rec
 static void write_record(struct dispatch *dispatcher, const struct incident_record *record)
 {
     const wall_ms now = max_i64(wire_time_to_ms(dispatcher->wall), record->ended_at);
-    if (dispatcher->history)
+    if (dispatcher->history && record->is_shared)
+        incident_to_events(record, now, dispatcher->outcomes.share, dispatcher->outcomes.share_arg);
+    else if (dispatcher->history)
         incident_add_to_history(dispatcher->history, now, record);
 }
 
@@ -358,6 +360,13 @@ void dispatch_outcomes_follow(struct dispatch *dispatcher, const struct alert_sl
             if (groups[i])
                 map64_put(&outcomes->unread, groups[i]->api_id, outcomes);
     }
+
+    /* If the alert has fired again within an incident from before this replica's start, the first
+     * report here was not the incident's first. It would separate the record from a peer's copy. */
+    if (record && record->began_at < outcomes->started_at &&
+        record->reported_at > outcomes->started_at &&
+        wire_time_to_ms(slot->value->starts_at) > record->began_at)
+        record->reported_at = 0;
 }
 
 void dispatch_outcomes_forget(struct dispatch *dispatcher, const struct alert_slot *slot)
@@ -648,6 +657,32 @@ void dispatch_outcomes_resumed(struct dispatch *dispatcher, wall_ms paused_at)
     const wall_ms now = wire_time_to_ms(dispatcher->wall);
     if (outcomes->peers_count > 0 && now - paused_at >= PROPAGATION_MS)
         outcomes->interrupted_until = max_i64(outcomes->interrupted_until, now);
+}
+
+void dispatch_share_ended_incidents(struct dispatch *dispatcher, struct wire_time now,
+                                    history_event_fn *share, void *arg)
+{
+    struct outcomes *outcomes = &dispatcher->outcomes;
+    outcomes->share = share;
+    outcomes->share_arg = arg;
+
+    struct incident_record *latest;
+    for (size_t cursor = 0;
+         dispatcher->history && (latest = map64_next(&outcomes->latest, &cursor)) != NULL;) {
+        for (struct incident_record *record = latest; record; record = record->older)
+            record->is_shared |= record->ended_at != 0;
+        const struct alert_slot *slot = alert_store_get(dispatcher->alerts, latest->fp);
+        if (latest->ended_at || !slot || alert_slot_state(slot, now) != ALERT_RESOLVED)
+            continue;
+
+        arena_reset(&outcomes->scratch);
+        struct incident_record pending =
+            dispatch_read_incident(dispatcher, now, slot->value->nflog_hash, &outcomes->scratch);
+        if (pending.gap == GAP_NONE)
+            pending.gap = GAP_IN_PROGRESS;
+        incident_add_to_history(dispatcher->history, wire_time_to_ms(now), &pending);
+        latest->is_shared = true;
+    }
 }
 
 /* Returns the last unsettled record of the stored alert that had begun by a time, or NULL. */

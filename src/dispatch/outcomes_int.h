@@ -72,6 +72,9 @@ struct outcomes {
     size_t peers_count, peers_count_max;
     uint64_t deaths_count; /* See struct dispatch_event. */
     struct arena scratch;
+
+    history_event_fn *share; /* See dispatch_share_ended_incidents(). */
+    void *share_arg;
 };
 
 #endif

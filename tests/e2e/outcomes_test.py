@@ -111,6 +111,35 @@ def test_missed_incidents_are_listed_on_every_replica(first):
     )
 
 
+def test_replaced_replica_gets_incidents_that_ended_before_a_flush():
+    """Three alerts end, and a replica loses its disk an hour before their next flush. It must list
+    what its peer lists, also after Flaps has fired again within the same incident."""
+    _, config = start_sink()
+    config = config.replace("group_interval: 1s", "group_interval: 1h").replace("8s", "1h")
+    kept, replaced = Cluster("tocsin", "tocsin", config=config).nodes
+
+    def listed(node):
+        rows = get_json(node.port, "/api/v2/tocsin/history")["incidents"]
+        return sorted((row["name"], row["outcome"], row.get("endedAt", "")) for row in rows)
+
+    def timeline(node):
+        return get_json(node.port, "/api/v2/tocsin/why?filter=alertname=Paged")[0]["timeline"]
+
+    post([kept], "Paged", "Flaps", "Brief")
+    wait_for("the pages", lambda: counted(kept, "pager", "notified") == 2, deadline=60, every=0.1)
+    post([kept], "Paged", "Flaps", "Brief", ends=time.time())
+    replaced.stop()
+    replaced.begin()
+
+    assert [outcome for _, outcome, end in listed(kept) if end] == ["brief", "notified", "notified"]
+    wait_for("the same list", lambda: listed(replaced) == listed(kept), deadline=60, every=0.1)
+    assert timeline(replaced) == timeline(kept)
+
+    post([replaced, kept], "Flaps")
+    wait_for("one incident", lambda: listed(replaced) == listed(kept), deadline=60, every=0.1)
+    assert len(listed(kept)) == 3
+
+
 def test_message_that_may_lack_the_alert_is_not_notified_on_any_replica():
     """Four deliveries are doubtful: one is redirected to a login page, one gets no response, one
     has a broken template, and one is too long for Telegram. Both replicas must give the matching

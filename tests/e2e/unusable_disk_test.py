@@ -94,6 +94,17 @@ def test_rolling_update_on_one_directory_keeps_all_state():
     assert b"during" in history and b"Overlap" in history
 
 
+def test_history_events_beyond_the_backlog_are_counted():
+    """The second server cannot write, and the labels exceed its backlog of 1 MiB."""
+    config = "route: {receiver: none}\nreceivers: [{name: none}]\n"
+    server = Server(config, storage=Server(config).directory)
+    dropped = lambda: samples(server.port)['tocsin_state_dropped_total{kind="history_event"}']
+    assert dropped() == 0
+
+    post_alerts(server.port, *[alert(f"A{n}", {"text": "x" * 4000}) for n in range(400)])
+    wait_for("the count", lambda: dropped() >= 100, deadline=30, every=0.1)
+
+
 def test_server_without_the_lock_changes_no_file():
     sink = Sink()
     first = Server(CONFIG % sink.url)

@@ -1,6 +1,7 @@
 /* Implements both sides of the exchange that catch_up.h describes. The responder keeps no state. */
 #include "alert/history/catch_up.h"
 
+#include "base/dropped.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/minmax.h"
@@ -46,6 +47,7 @@ struct history_catch_up {
 
     /* Maps a time divided by SLOT_MS to the number of the peer that supplied its alert events. */
     struct int_map64 suppliers;
+    struct map64 sharing; /* The hashed names of the current peers that share alerts. */
 };
 
 struct history_catch_up *history_catch_up_new(struct history *history, wall_ms now,
@@ -72,6 +74,7 @@ void history_catch_up_free(struct history_catch_up *catch_up)
     while (!TAILQ_EMPTY(&catch_up->peers))
         remove_peer(catch_up, TAILQ_FIRST(&catch_up->peers));
     int_map64_deinit(&catch_up->suppliers);
+    map64_deinit(&catch_up->sharing);
     mem_free(catch_up);
 }
 
@@ -85,6 +88,8 @@ void history_catch_up_add_peer(struct history_catch_up *catch_up, wall_ms now, s
         catch_up->downtime = (struct period){ 0 };
     }
     catch_up->joins++;
+    if (shares_alerts)
+        map64_put(&catch_up->sharing, str_hash(name, 0), catch_up);
 
     struct peer *peer = MEM_NEW(struct peer);
     buf_str(&peer->name, name);
@@ -96,6 +101,7 @@ void history_catch_up_add_peer(struct history_catch_up *catch_up, wall_ms now, s
 
 void history_catch_up_remove_peer(struct history_catch_up *catch_up, struct str name)
 {
+    map64_remove(&catch_up->sharing, str_hash(name, 0));
     struct peer *peer = TAILQ_FIRST(&catch_up->peers);
     while (peer && !str_eq(buf_view(&peer->name), name))
         peer = TAILQ_NEXT(peer, link);
@@ -146,10 +152,12 @@ struct str history_catch_up_request(struct history_catch_up *catch_up, wall_ms n
 
 static bool is_alert_event_in(struct period period, const struct history_event *event)
 {
+    const wall_ms began_at =
+        event->kind == HISTORY_OUTCOME ? history_happened_at(event) : event->at;
     return (event->kind == HISTORY_FIRING || event->kind == HISTORY_RESOLVED ||
             event->kind == HISTORY_MUTED || event->kind == HISTORY_OUTCOME ||
             event->kind == HISTORY_DROPPED) &&
-           event->at > period.after && event->at <= period.until;
+           event->at > period.after && began_at <= period.until;
 }
 
 struct page_builder {
@@ -165,9 +173,28 @@ static bool add_to_page(void *arg, const struct history_event *event)
         struct history_event named = *event;
         if (!named.node.n)
             named.node = builder->self;
-        history_write(&builder->events, &named);
+        if (builder->events.n < PAGE_BYTES_MAX)
+            history_write(&builder->events, &named);
+        else
+            dropped_count(DROPPED_HISTORY_EVENT);
     }
-    return builder->events.n < PAGE_BYTES_MAX;
+    return true;
+}
+
+/* Removes the fields before the requester's name. Returns false if they are malformed. */
+static bool take_request(struct str *request, uint64_t *number, wall_ms *since,
+                         struct period *alerts)
+{
+    return uvarint_take(request, number) && varint_take(request, since) &&
+           varint_take(request, &alerts->after) && varint_take(request, &alerts->until);
+}
+
+wall_ms history_catch_up_requested_until(struct str request)
+{
+    uint64_t number;
+    wall_ms since;
+    struct period alerts;
+    return take_request(&request, &number, &since, &alerts) ? alerts.until : 0;
 }
 
 struct str history_catch_up_respond(const struct history *history, struct str self,
@@ -176,9 +203,7 @@ struct str history_catch_up_respond(const struct history *history, struct str se
     struct page_builder builder = { .self = self };
     uint64_t number;
     wall_ms since;
-    if (!uvarint_take(&request, &number) || !varint_take(&request, &since) ||
-        !varint_take(&request, &builder.alerts.after) ||
-        !varint_take(&request, &builder.alerts.until))
+    if (!take_request(&request, &number, &since, &builder.alerts))
         return STR_EMPTY;
 
     uvarint_write(page, number);
@@ -196,6 +221,8 @@ static bool accept_alert_event(void *arg, const struct history_event *event)
     const struct peer *peer = TAILQ_FIRST(&catch_up->peers);
     if (!is_alert_event_in(alert_period(catch_up, peer), event))
         return false;
+    if (event->at > catch_up->downtime.until)
+        return true; /* It is a record, whose copies merge. */
 
     const int64_t slot = event->at / SLOT_MS;
     for (int64_t nearby = slot - 1; nearby <= slot + 1; nearby++) {
@@ -223,4 +250,17 @@ bool history_catch_up_receive(struct history_catch_up *catch_up, wall_ms now, st
     if (until == INT64_MAX)
         remove_peer(catch_up, peer);
     return true;
+}
+
+static bool accept_record(void *arg, const struct history_event *event)
+{
+    const struct history_catch_up *catch_up = arg;
+    return event->kind == HISTORY_OUTCOME && history_happened_at(event) <= catch_up->first_join &&
+           map64_get(&catch_up->sharing, str_hash(event->node, 0));
+}
+
+void history_catch_up_receive_broadcast(struct history_catch_up *catch_up, wall_ms now,
+                                        struct str events)
+{
+    history_merge(catch_up->history, now, events, accept_record, catch_up);
 }

@@ -6,7 +6,8 @@
  *
  * Each replica records the firing, resolution and outcome of an alert itself, at its own time,
  * so copies of these events cannot be recognized. They are fetched only for the downtime before
- * this start, and each part of the downtime is taken from a single peer.
+ * this start, and each part of the downtime is taken from a single peer. The record of an
+ * incident from the downtime can be written later. Records merge, so any peer may supply those.
  *
  * formats/history.md describes the messages. The thread that owns the history calls all
  * functions. */
@@ -39,6 +40,9 @@ void history_catch_up_remove_peer(struct history_catch_up *catch_up, struct str 
 struct str history_catch_up_request(struct history_catch_up *catch_up, wall_ms now, struct str self,
                                     struct buf *request);
 
+/* Returns the end of the downtime that a peer's request asks about, or 0 if it has none. */
+wall_ms history_catch_up_requested_until(struct str request);
+
 /* Appends the page that a peer's request asks for. Returns the peer's name, which points into the
  * request, or an empty string if the request is malformed. */
 struct str history_catch_up_respond(const struct history *history, struct str self,
@@ -47,5 +51,10 @@ struct str history_catch_up_respond(const struct history *history, struct str se
 /* Inserts the events of a page. Returns false, and changes nothing, if the page is not the response
  * to the outstanding request. */
 bool history_catch_up_receive(struct history_catch_up *catch_up, wall_ms now, struct str page);
+
+/* Inserts the events of a broadcast. That includes the record of an incident if it began before
+ * this replica joined, and comes from a peer that shares alerts. */
+void history_catch_up_receive_broadcast(struct history_catch_up *catch_up, wall_ms now,
+                                        struct str events);
 
 #endif

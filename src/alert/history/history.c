@@ -406,8 +406,10 @@ void history_add(struct history *history, const struct history_event *event)
     encode(&history->scratch, event);
 
     /* An event can exceed a block if it has very many labels. */
-    if (history->scratch.n + LENGTH_BYTES > BLOCK_BYTES)
+    if (history->scratch.n + LENGTH_BYTES > BLOCK_BYTES) {
+        dropped_count(DROPPED_HISTORY_EVENT);
         return;
+    }
 
     append(history, entry_of(event, buf_view(&history->scratch)));
     queue_for_file(history, buf_view(&history->scratch));

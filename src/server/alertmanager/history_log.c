@@ -4,14 +4,19 @@
 
 #include "alert/history/catch_up.h"
 #include "alert/history/files.h"
+#include "base/dropped.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/wire/varint.h"
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
 #include "io/os/mailbox.h"
 #include "silence/ack.h"
 
 #define INBOX_MAX 64
+
+/* Forgetting the downtime of a peer only causes some records to be written again. */
+#define DOWNTIMES_MAX 64
 
 /* Dropped reports are added up for this long, so that a flood does not fill the history. */
 #define DROPPED_INTERVAL_MS (60 * 1000)
@@ -45,6 +50,7 @@ struct history_log {
     struct history_catch_up *catch_up;
     struct loop_timer request_timer;
     bool shares_alerts;
+    struct map64 downtimes; /* The ends of those that peers have recently asked about. */
 
     /* The reports that limits have dropped, and how many of them the history has. While the two
      * differ, the timer is armed, and dropped_since is the time of the first unrecorded one. */
@@ -78,12 +84,22 @@ static void update_volume_bytes(struct history_log *log)
         (uint64_t)gauge_get(&alert_engine_stats(log->engine)->history_limit_bytes);
 }
 
+/* Counts encoded events that do not reach the file, and are therefore lost at a restart. */
+static void count_unwritten(struct str events)
+{
+    struct str event;
+    while (uvarint_take_str(&events, &event))
+        dropped_count(DROPPED_HISTORY_EVENT);
+}
+
 static void append_events(struct history_log *log, struct str events)
 {
     struct err err = { 0 };
     bool ok = history_files_append(&log->files, clock_wall_ms(), events, &err);
     if (!ok && !log->failing)
         log_warn("Failed to write the history file, events are kept in memory only", LOG_ERR(&err));
+    if (!ok)
+        count_unwritten(events);
     log->failing = !ok;
 }
 
@@ -121,6 +137,8 @@ static void write_message(void *arg, struct mailbox_message *m)
         append_events(log, buf_view(&message->bytes));
     else if (log->backlog.n + message->bytes.n <= BACKLOG_BYTES_MAX)
         buf_str(&log->backlog, buf_view(&message->bytes));
+    else
+        count_unwritten(buf_view(&message->bytes));
     buf_deinit(&message->bytes);
     mem_free(message);
 }
@@ -146,6 +164,7 @@ static void flush_events(void *arg)
         return;
 
     /* There is nothing to write, or the writer is stalled and the events stay in memory only. */
+    count_unwritten(buf_view(&message->bytes));
     buf_deinit(&message->bytes);
     mem_free(message);
 }
@@ -200,8 +219,25 @@ static void request_page(void *arg)
     buf_deinit(&request);
 }
 
-static void send_page(struct history_log *log, struct str request)
+static bool share_record(void *log, const struct history_event *event)
 {
+    struct history_event named = *event;
+    add_and_share(log, &named);
+    return true;
+}
+
+static void send_page(struct history_log *log, wall_ms now, struct str request)
+{
+    if (log->downtimes.count > DOWNTIMES_MAX)
+        map64_deinit(&log->downtimes);
+
+    /* The first request of a peer that has started completes the history for it. */
+    const wall_ms until = history_catch_up_requested_until(request);
+    if (until > 0 && !map64_put(&log->downtimes, (uint64_t)until, log)) {
+        dispatch_share_ended_incidents(alert_engine_dispatch(log->engine), wire_time_from_ms(now),
+                                       share_record, log);
+    }
+
     struct buf page = { 0 };
     const struct str peer = history_catch_up_respond(log->history, log->self, request, &page);
 
@@ -218,9 +254,9 @@ void history_log_receive(struct history_log *log, wall_ms now, struct str key, s
         return;
 
     if (str_eq(key, STR(HISTORY_GOSSIP_KEY)))
-        history_merge(log->history, now, bytes, /*accept=*/NULL, /*arg=*/NULL);
+        history_catch_up_receive_broadcast(log->catch_up, now, bytes);
     else if (str_eq(key, STR(HISTORY_REQUEST_KEY)))
-        send_page(log, bytes);
+        send_page(log, now, bytes);
     else if (str_eq(key, STR(HISTORY_PAGE_KEY)) &&
              history_catch_up_receive(log->catch_up, now, bytes))
         loop_timer_in(log->owner, &log->request_timer, PAGE_PAUSE_MS);
@@ -508,6 +544,7 @@ void history_log_stop(struct history_log *log)
     loop_free(log->loop);
 
     history_catch_up_free(log->catch_up);
+    map64_deinit(&log->downtimes);
     history_free(log->history);
     arena_deinit(&log->arena);
     arena_deinit(&log->names);

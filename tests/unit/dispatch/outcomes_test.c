@@ -535,6 +535,35 @@ static void page_of_a_peer_counts_for_an_incident_that_began_in_the_peer_wait(vo
     EXPECT_OUTCOMES(.notified = 2);
 }
 
+static bool count_shared(void *count, const struct history_event *event)
+{
+    ++*(int *)count;
+    history_add(history, event);
+    return true;
+}
+
+/* A peer starts at 2m. It needs the end of A at once, and its settled record after the next
+ * flush. B is still firing, so the peer keeps that record itself. */
+static void ended_incident_is_shared_with_a_peer_that_starts(void **state)
+{
+    (void)state;
+    int shared_count = 0;
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
+    FIRE("alertname=B", .ends_at = "3m");
+    run_until("1s");
+    FIRE("alertname=A", .ends_at = "1m");
+    run_until("2m");
+    assert_int_equal(latest_record()->ended_at, 0);
+
+    dispatch_share_ended_incidents(replica.dispatcher, wall_at("2m"), count_shared, &shared_count);
+    assert_int_equal(latest_record()->ended_at, unix_ms_at("1m"));
+
+    run_until("20m");
+    assert_int_equal(shared_count, 1);
+    EXPECT_OUTCOMES(.notified = 2);
+}
+
 /* The alert ends unsent at 10s. A peer may retry for group_interval after its peer wait of 15s, and
  * its log entry gets 5s to arrive. The outcome is thus provisional until 5m30s. */
 static void unsent_incident_is_settled_when_no_peer_can_still_send_it(void **state)
@@ -1088,6 +1117,7 @@ int main(void)
         TEST(brief_failures_of_two_groups_raise_no_warning),
         TEST(builtin_alerts_raise_no_warning),
         TEST(late_delivery_by_a_peer_counts),
+        TEST(ended_incident_is_shared_with_a_peer_that_starts),
         TEST(page_of_a_peer_counts_although_it_crossed_another_notification),
         TEST(page_of_a_peer_counts_for_an_incident_that_began_in_the_peer_wait),
         TEST(unsent_incident_is_settled_when_no_peer_can_still_send_it),

@@ -276,6 +276,42 @@ static void truncated_request_gets_no_page(void **state)
     history_free(history);
 }
 
+/* Each record is written a minute after the join. Its age says when the incident began. */
+static void later_record_is_accepted_only_for_an_earlier_incident(void **state)
+{
+    (void)state;
+    static const struct {
+        double age_s;
+        bool shares_alerts, is_accepted;
+    } cases[] = { { 61, true, true }, { 59, true, false }, { 61, false, false } };
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct history *history = history_new(HISTORY_BYTES_MAX);
+        struct history *peer = history_new(HISTORY_BYTES_MAX);
+        struct history_catch_up *catch_up = history_catch_up_new(history, NOW, RETENTION_MS);
+        struct history_event record = { .kind = HISTORY_OUTCOME,
+                                        .at = NOW + MINUTE_MS,
+                                        .seconds = cases[i].age_s,
+                                        .node = STR("peer") };
+
+        history_add(peer, &record);
+        fetch(catch_up, peer, cases[i].shares_alerts);
+        const size_t fetched_bytes = history_extent(history).bytes;
+        assert_int_equal(fetched_bytes > 0, cases[i].is_accepted);
+
+        struct buf broadcast = { 0 };
+        record.at++;
+        history_write(&broadcast, &record);
+        history_catch_up_receive_broadcast(catch_up, record.at, buf_view(&broadcast));
+        assert_int_equal(history_extent(history).bytes > fetched_bytes, cases[i].is_accepted);
+
+        buf_deinit(&broadcast);
+        history_catch_up_free(catch_up);
+        history_free(peer);
+        history_free(history);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -287,6 +323,7 @@ int main(void)
         cmocka_unit_test(firings_of_two_peers_ten_seconds_apart_count_as_copies),
         cmocka_unit_test(peer_that_joins_after_five_minutes_supplies_no_firings),
         cmocka_unit_test(truncated_request_gets_no_page),
+        cmocka_unit_test(later_record_is_accepted_only_for_an_earlier_incident),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
