@@ -453,6 +453,19 @@ static void reload_shortly_after_production_is_no_difference(void **state)
     expect(0, "the only comparable");
 }
 
+/* The alert has waited for longer than the new window. Production reloads two minutes later. */
+static void reload_with_shorter_timers_restarts_the_window(void **state)
+{
+    (void)state;
+    start(CONFIG("group_wait: 20m"));
+    fire(A, HOUR);
+    advance_s(10 * MINUTE);
+    alert_fixture_configure(&shadow.server, DEFAULT_CONFIG);
+    advance_s(2 * MINUTE);
+    production_notifies(A);
+    expect(0, "the only comparable");
+}
+
 static void escalation_and_builtin_alert_are_no_difference(void **state)
 {
     (void)state;
@@ -533,6 +546,7 @@ int main(void)
         CASE(longer_repeat_interval_is_a_difference),
         CASE(entry_that_lives_for_the_retention_matches),
         CASE(reload_shortly_after_production_is_no_difference),
+        CASE(reload_with_shorter_timers_restarts_the_window),
         CASE(escalation_and_builtin_alert_are_no_difference),
         CASE(failed_polls_are_left_out),
         CASE(entries_of_the_first_poll_are_not_judged),
