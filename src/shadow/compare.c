@@ -244,6 +244,56 @@ void shadow_compare_add_entry(struct shadow_compare *compare, wall_ms now, enum 
     mem_sort(latest->firing, latest->firing_count, sizeof *latest->firing, mem_compare_u64);
 }
 
+/* ---- Invariants (see compare_int.h) ---- */
+
+static void check_incident(const struct incident *incident)
+{
+    ASSERT(incident->sample.starts_at == 0); /* 1 */
+    for (size_t side = 0; side < SIDES; side++)
+        ASSERT(!incident->has_new_entry[side]); /* 1 */
+    if (incident->starts_at == 0)
+        ASSERT(incident->state == SAMPLED_ABSENT); /* 2 */
+    if (incident->result.has_finding)
+        ASSERT(incident->result.is_counted); /* 3 */
+    if (incident->result.needs_resolution)
+        ASSERT(incident->state == SAMPLED_FIRING || incident->state == SAMPLED_RESOLVED); /* 4 */
+}
+
+static void check_log(const struct integration_log *log)
+{
+    for (const struct logged *entry = log->latest; entry < log->latest + SIDES; entry++)
+        for (size_t i = 1; i < entry->firing_count; i++)
+            ASSERT(entry->firing[i - 1] <= entry->firing[i]); /* 5 */
+}
+
+static void check_invariants(const struct shadow_compare *compare)
+{
+    size_t unsampled_count = 0;
+    const struct compared_group *group;
+    for (size_t cursor = 0; (group = map64_next(&compare->groups, &cursor)) != NULL;) {
+        ASSERT(!group->configured); /* 1 */
+        for (const struct integration_log *log = group->logs; log; log = log->next)
+            check_log(log);
+
+        const struct incident *incident;
+        for (size_t at = 0; (incident = map64_next(&group->incidents, &at)) != NULL;) {
+            check_incident(incident);
+            if (incident->starts_at == 0)
+                unsampled_count++;
+        }
+    }
+    ASSERT(unsampled_count == compare->unsampled_count); /* 2 */
+
+    const struct tracked_alert *alert;
+    for (size_t cursor = 0; (alert = map64_next(&compare->alerts, &cursor)) != NULL;) {
+        if (alert->sampled_step != compare->step)
+            continue;
+        const uint64_t hash = map64_key_at(&compare->alerts, cursor);
+        for (size_t i = 0; i < alert->destinations_count; i++)
+            ASSERT(map64_get(&alert->destinations[i].group->incidents, hash)); /* 6 */
+    }
+}
+
 /* ---- Steps ---- */
 
 void shadow_emit_finding(const struct shadow_compare *compare, const struct compared_group *group,
@@ -324,6 +374,7 @@ struct shadow_progress shadow_compare_step(struct shadow_compare *compare, wall_
 
     /* A notification can follow an alert by one window, and is decided one window later. */
     drop_alerts(compare, now - 2 * longest_window_ms);
+    check_invariants(compare);
     return progress;
 }
 

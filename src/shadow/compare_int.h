@@ -1,5 +1,15 @@
 /* The state of the comparison. compare.c records the log entries and sample.c the alerts.
- * incidents.c and timers.c apply the rules. A time of 0 means that the event has not happened. */
+ * incidents.c and timers.c apply the rules. A time of 0 means that the event has not happened.
+ *
+ * Invariants, which check_invariants() in compare.c asserts after each step:
+ * 1. The step has consumed the input of every incident, and no group points into the view.
+ * 2. An incident that is known only from log entries (starts_at is 0) is SAMPLED_ABSENT, and
+ *    unsampled_count is the number of these incidents.
+ * 3. An incident with a finding has been counted.
+ * 4. Only a firing or resolved incident that is not muted waits for a resolution.
+ * 5. The firing alerts of each log entry are sorted.
+ * 6. An alert that the step has sampled has an incident in each of its destinations. That keeps
+ *    those groups allocated until the next step uses them. */
 #ifndef TOCSIN_SHADOW_COMPARE_INT_H
 #define TOCSIN_SHADOW_COMPARE_INT_H
 
