@@ -700,7 +700,7 @@ paths:
                                     receiver: {type: string}
                                     integration: {type: string}
                                     groupKey: {type: string}
-                                    alert: {type: string, description: "The labels of the alert, or else of its group, as matchers."}
+                                    alert: {type: string, description: "The labels of the alert as matchers, or empty if the shadow did not have it."}
                   gaps:
                     type: array
                     description: The periods that were not observed.

@@ -4,12 +4,17 @@
 
 #include "base/mem.h"
 #include "base/minmax.h"
+#include "base/wire/varint.h"
+#include "silence/record.h"
 
 /* An event can take one poll to be fetched, one to be sampled, and a poll may be late. */
 enum { LAG_POLLS = 3 };
 
 /* Alertmanager deduplicates against an expired entry until its next maintenance. */
 enum { EXPIRED_ENTRY_MS = 3600 * 1000 };
+
+/* A start that takes less time than this is not listed as a gap. */
+enum { STARTUP_GAP_MIN_MS = 1000 };
 
 int64_t shadow_tolerance_ms(const struct shadow_compare *compare)
 {
@@ -39,7 +44,9 @@ static bool is_poll_overdue(const struct shadow_compare *compare, wall_ms now)
 static void check_for_gap(struct shadow_compare *compare, wall_ms now)
 {
     const struct str error = buf_view(&compare->poll_error);
-    if (compare->polled_at == 0)
+    if (compare->polled_at == 0 && now - compare->options.compared_until < STARTUP_GAP_MIN_MS)
+        compare->observed_since = now;
+    else if (compare->polled_at == 0)
         add_gap(compare, compare->options.compared_until, now,
                 error.n ? error : STR("the shadow was stopped or starting"));
     else if (is_poll_overdue(compare, now))
@@ -62,6 +69,7 @@ void shadow_compare_polled(struct shadow_compare *compare, wall_ms now, size_t m
     if (is_poll_overdue(compare, now))
         compare->polling_since = now;
     compare->polled_at = now;
+    compare->has_new_poll = true;
     compare->members_count = max_size(compare->members_count, members_count);
     compare->members_hash = members_hash;
     buf_reset(&compare->poll_error);
@@ -71,6 +79,25 @@ void shadow_compare_poll_failed(struct shadow_compare *compare, struct str error
 {
     buf_reset(&compare->poll_error);
     buf_str(&compare->poll_error, error);
+}
+
+void shadow_compare_add_silences(struct shadow_compare *compare, struct str records)
+{
+    struct str record;
+    while (uvarint_take_str(&records, &record))
+        int_map64_put(&compare->polled_silences, str_hash(silence_record_id(record), 0), 1);
+}
+
+static void update_production_silences(struct shadow_compare *compare)
+{
+    if (!compare->has_new_poll) {
+        int_map64_reset(&compare->polled_silences);
+        return;
+    }
+    int_map64_deinit(&compare->production_silences);
+    compare->production_silences = compare->polled_silences;
+    compare->polled_silences = (struct int_map64){ 0 };
+    compare->has_new_poll = false;
 }
 
 /* ---- Records ---- */
@@ -110,6 +137,7 @@ static struct integration_log *log_of(struct compared_group *group,
     struct integration_log *log = MEM_NEW(struct integration_log);
     buf_str(&log->type, receiver->integration);
     log->index = receiver->idx;
+    log->integration_hash = str_hash(receiver->integration, str_hash(receiver->name, log->index));
     log->next = group->logs;
     group->logs = log;
     return log;
@@ -307,16 +335,25 @@ void shadow_emit_finding(const struct shadow_compare *compare, const struct comp
     finding.integration = buf_view(&integration);
     finding.group_key = buf_view(&group->key);
 
-    /* A group key has the form {matchers}:{labels}. */
     const struct tracked_alert *alert = map64_get(&compare->alerts, hash);
-    const size_t separator = str_find(finding.group_key, STR("}:{"));
     if (alert)
         finding.alert = buf_view(&alert->labels);
-    else if (separator != STR_NPOS)
-        finding.alert = str_from(finding.group_key, separator + strlen("}:"));
 
     compare->options.finding(compare->options.arg, &finding);
     buf_deinit(&integration);
+}
+
+static void find_latest_deliveries(struct shadow_compare *compare)
+{
+    int_map64_reset(&compare->delivered_at);
+    const struct compared_group *group;
+    for (size_t cursor = 0; (group = map64_next(&compare->groups, &cursor)) != NULL;) {
+        for (const struct integration_log *log = group->logs; log; log = log->next) {
+            const uint64_t at = (uint64_t)log->latest[SIDE_PRODUCTION].at;
+            if (at > int_map64_get(&compare->delivered_at, log->integration_hash))
+                int_map64_put(&compare->delivered_at, log->integration_hash, at);
+        }
+    }
 }
 
 /* Applies the rules to a group. Returns false if its record is no longer needed. */
@@ -355,6 +392,8 @@ struct shadow_progress shadow_compare_step(struct shadow_compare *compare, wall_
     compare->now = now;
     compare->step++;
     check_for_gap(compare, now);
+    update_production_silences(compare);
+    find_latest_deliveries(compare);
     shadow_sample_alerts(compare, view, silences);
 
     struct shadow_progress progress = { .compared_until = compare->polled_at,
@@ -396,6 +435,9 @@ void shadow_compare_free(struct shadow_compare *compare)
     drop_alerts(compare, INT64_MAX);
     int_map64_deinit(&compare->wait_leads);
     int_map64_deinit(&compare->interval_leads);
+    int_map64_deinit(&compare->delivered_at);
+    int_map64_deinit(&compare->production_silences);
+    int_map64_deinit(&compare->polled_silences);
     route_tree_release(compare->routes);
     buf_deinit(&compare->poll_error);
     mem_free(compare);

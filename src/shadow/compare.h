@@ -36,8 +36,8 @@ struct shadow_compare;
 struct shadow_compare *shadow_compare_new(const struct shadow_compare_options *options);
 void shadow_compare_free(struct shadow_compare *compare);
 
-/* Records a successful poll, after its entries have been added. members_hash must change when a
- * member of the cluster restarts. */
+/* Records a successful poll, after its entries and silences have been added. members_hash must
+ * change when a member of the cluster restarts. */
 void shadow_compare_polled(struct shadow_compare *compare, wall_ms now, size_t members_count,
                            uint64_t members_hash);
 
@@ -49,6 +49,10 @@ void shadow_compare_poll_failed(struct shadow_compare *compare, struct str error
  * notifications. Those that production has at that poll apply to both sides. */
 void shadow_compare_add_entry(struct shadow_compare *compare, wall_ms now, enum shadow_side side,
                               const struct nflog_entry *entry);
+
+/* Records which silences a member of production has, given their length-prefixed records from a
+ * poll. Malformed records are ignored. */
+void shadow_compare_add_silences(struct shadow_compare *compare, struct str records);
 
 /* Samples the shadow's alerts and silences at `now`, passes what can be decided to the callbacks,
  * and returns the progress. It retains view->routes. Call it once per poll interval. */

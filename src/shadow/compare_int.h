@@ -32,6 +32,7 @@ struct integration_log {
     struct integration_log *next;
     struct buf type; /* For example "webhook". */
     uint32_t index;
+    uint64_t integration_hash; /* Of the receiver, the type and the index. */
     struct logged latest[SIDES];
 
     /* For timers.c: production's entries in the current group_interval. */
@@ -132,6 +133,14 @@ struct shadow_compare {
     struct map64 alerts;                         /* By labels_nflog_hash(). */
     struct int_map64 wait_leads, interval_leads; /* For timers.c, by route_hash. */
     size_t unsampled_count; /* The incidents that are known only from log entries. */
+
+    /* By integration_hash, the time of production's latest entry in any group. */
+    struct int_map64 delivered_at;
+
+    /* The hashes of the IDs of production's silences. The polls fill polled_silences, which
+     * replaces production_silences at the next step if one of them has succeeded. */
+    struct int_map64 production_silences, polled_silences;
+    bool has_new_poll;
 
     struct route_tree *routes; /* Retained. NULL before the first step. */
     wall_ms reloaded_at;

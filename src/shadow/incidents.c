@@ -108,22 +108,32 @@ static bool is_compared(const struct subject *subject, const struct integration_
     return is_firing && log->latest[SIDE_PRODUCTION].at > configured_at;
 }
 
+/* Returns why only the log of `side` has had the alert's current state since the given time. */
+static struct str explain_logs(const struct subject *subject, const struct integration_log *log,
+                               enum shadow_side side, wall_ms since)
+{
+    if (subject->incident->state != SAMPLED_FIRING)
+        return side == SIDE_SHADOW ? STR("Production did not send the resolution.")
+                                   : STR("The shadow did not send the resolution.");
+    if (side == SIDE_PRODUCTION)
+        return STR("The alert was firing and not muted, but the shadow did not notify. The "
+                   "integration has an error or is absent from the shadow's configuration.");
+
+    /* Production logs only successes, so a failing receiver has no new entry in any group. */
+    const wall_ms delivered_at =
+        (wall_ms)int_map64_get(&subject->compare->delivered_at, log->integration_hash);
+    if (delivered_at < since + subject->group->timers.wait_ms)
+        return STR("Only the shadow notified, and production delivered nothing to this integration "
+                   "meanwhile. Check whether the receiver was failing. If it was not, compare the "
+                   "configurations and the senders.");
+    return STR("Only the shadow had the alert notified as firing. Production muted it, routed it "
+               "elsewhere, did not have it, has longer timers, or failed to deliver it.");
+}
+
 /* Checks that both logs show that the alert is firing (rule 1) or has ended (rule 3). Returns true
  * if they agree for every integration. */
 static bool compare_logs(const struct subject *subject)
 {
-    static const char *const firing_reasons[SIDES] = {
-        [SIDE_PRODUCTION] =
-            "The alert was firing and not muted, but the shadow did not notify. The "
-            "integration has an error or is absent from the shadow's configuration.",
-        [SIDE_SHADOW] =
-            "Only the shadow had the alert notified as firing. Production muted it, routed "
-            "it elsewhere, did not have it, has longer timers, or failed to deliver it.",
-    };
-    static const char *const resolved_reasons[SIDES] = {
-        [SIDE_PRODUCTION] = "The shadow did not send the resolution.",
-        [SIDE_SHADOW] = "Production did not send the resolution.",
-    };
     struct incident *incident = subject->incident;
     const bool is_firing = incident->state == SAMPLED_FIRING;
     bool both_have_state = false;
@@ -139,10 +149,10 @@ static bool compare_logs(const struct subject *subject)
             continue;
 
         const enum shadow_side side = shadow_has_state ? SIDE_SHADOW : SIDE_PRODUCTION;
-        const char *reason = is_firing ? firing_reasons[side] : resolved_reasons[side];
         const wall_ms differs_since = max_i64(incident->agreed_at, incident->state_since);
         if (is_steady_since(subject, differs_since))
-            report_difference(subject, log, side, differs_since, str_c(reason));
+            report_difference(subject, log, side, differs_since,
+                              explain_logs(subject, log, side, differs_since));
         return false;
     }
 
@@ -189,9 +199,8 @@ static void explain_impossible(const struct subject *subject, struct buf *reason
 {
     const struct tracked_alert *alert = subject->alert;
     if (!alert) {
-        buf_c(reason,
-              "The shadow did not receive an alert of the group with these labels. Check that "
-              "every sender lists the shadow.");
+        buf_c(reason, "The shadow did not receive an alert of this group. Check that "
+                      "every sender lists the shadow.");
     } else if (subject->incident->muted_reason) {
         buf_c(reason, subject->incident->muted_reason);
     } else if (subject->incident->starts_at) {

@@ -366,10 +366,8 @@ static void write_notes(const struct totals *totals, struct json_writer *writer)
         buf_c(&note, " was not observed and is left out.");
         jw_str(writer, buf_view(&note));
     }
-    jw_str(writer,
-           STR("This does not cover message texts, secrets, destinations, send_resolved or small "
-               "changes of timers. "
-               "`tocsinctl shadow report --production.url=URL` also compares the configurations."));
+    jw_str(writer, STR("The comparison of notifications does not cover message texts, secrets, "
+                       "destinations, send_resolved or small changes of timers."));
     jw_array_end(writer);
     buf_deinit(&note);
 }

@@ -43,7 +43,7 @@ struct shadow_finding {
     wall_ms at;
     struct str receiver, group_key;
     struct str integration; /* For example "webhook[0]", or empty for the whole receiver. */
-    struct str alert;  /* {name="value", ...}: the labels of the alert, or else of its group. */
+    struct str alert;  /* {name="value", ...}: the labels of the alert, if the shadow has it. */
     struct str reason; /* One or more sentences. */
 };
 

@@ -124,7 +124,11 @@ static struct mute find_mute(const struct sampler *sampler, const struct dispatc
     struct mute mute = { .since = compare->now };
     for (size_t i = 0; i < row->silenced_by_count; i++) {
         const wall_ms from = (wall_ms)int_map_get(&sampler->silences_from, row->silenced_by[i]);
-        mute.reason = "The alert was silenced in the shadow.";
+        if (!int_map64_get(&compare->production_silences, str_hash(row->silenced_by[i], 0)))
+            mute.reason = "Production no longer has the silence that muted the alert in the "
+                          "shadow. Check whether production restarted without its data.";
+        else if (!mute.reason)
+            mute.reason = "The alert was silenced in the shadow.";
         if (from)
             mute.since = min_i64(mute.since, from);
     }

@@ -20,6 +20,7 @@
 #include "base/wire/varint.h"
 #include "model/matcher_effort.h"
 #include "silence/ack.h"
+#include "silence/record.h"
 #include "silence/recurring.h"
 
 #include <stdlib.h>
@@ -88,6 +89,11 @@ static struct str last_text(struct str message, uint32_t number)
     while (pb_next_bytes(&reader, number, &text))
         continue;
     return text;
+}
+
+struct str silence_record_id(struct str record)
+{
+    return last_text(last_text(record, MESH_SILENCE), SIL_ID);
 }
 
 /* Checks that the fields `first` and `first + 1` are valid UTF-8. Matchers, annotations and

@@ -386,6 +386,7 @@ def test_terminal_output_matches_the_snapshot(tmp_path, columns):
         code, shown = run_on_terminal(argv, columns, env=env, cwd=tmp_path)
         shown = re.sub(r"(?m)^.*\r\x1b\[K", "", shown)  # An erased line of progress.
         shown = re.sub(r"\b[0-9A-Z]{26}\b", "0" * 26, shown.replace(url, "http://server"))
+        shown = re.sub(r"'--time=\d[^']+'", "'--time=TIME'", shown)
         transcript += [f"$ tocsinctl {command}", *map(str.rstrip, shown.splitlines())]
         transcript += [f"(exit status {code})", ""] if code else [""]
 

@@ -134,6 +134,7 @@ def test_report_shows_matches_and_differences():
     code, out, _ = ctl(changed, "shadow", "report")
     assert code == 1 and "  pager  {" in out and 'routes the alert to "chat"' in out, out
     command = next(line for line in out.splitlines() if "alert why" in line)
+    assert any(f"--time={finding['at']}" in command for finding in findings(changed, "missing"))
     code, out, _ = run([TOCSINCTL, *shlex.split(command)[1:]])
     assert code == 0 and "Disk" in out and "chat" in out and "was notified" in out, out
 
@@ -149,7 +150,7 @@ def test_report_shows_matches_and_differences():
     # The log shows neither timers nor destinations, but the configurations do.
     url = f"--production.url=http://127.0.0.1:{production.port}"
     code, out, _ = ctl(equal, "shadow", "report", url)
-    assert code == 0 and "Not compared:" in out, out
+    assert code == 0 and "Not compared:" in out and "--production.url" not in out, out
     assert (
         ctl(equal, "shadow", "report", f"--production.url=http://127.0.0.1:{free_port()}")[0] == 2
     )
@@ -158,13 +159,14 @@ def test_report_shows_matches_and_differences():
         assert call(equal.port, "POST", "/-/reload")[0] == 200
         code, out, _ = ctl(equal, "shadow", "report", url, "-o", "json")
         assert code == 1 and json.loads(out)["configuration"]["settings"], out
+        assert json.loads(out)["result"] == "different"
 
     # The report survives a restart, and shows that production cannot be reached.
     before = findings(changed, "missing")[0]
     assert changed.stop() == 0
     production.kill()
     changed.restart()
-    wait_for("the gap", lambda: "refused" in report(changed)["gaps"][-1]["reason"], 30, 0.1)
+    wait_for("the gap", lambda: "refused" in str(report(changed)["gaps"][-1:]), 30, 0.1)
     assert "check that production listens for gossip" in report(changed)["gaps"][-1]["reason"]
     assert before in findings(changed, "missing")
 
@@ -205,6 +207,27 @@ receivers:
     assert call(shadow.port, "POST", "/-/reload")[0] == 200
     code, out, _ = ctl(shadow, "shadow", "report", url)
     assert code == 1 and "details.team changed" in out and "color changed" in out, out
+    assert out.startswith("The configurations differ"), out
+
+
+@pytest.mark.extended
+def test_silence_that_production_lost_is_named():
+    """Production restarts without its data. It keeps its name, so the shadow leaves no period out."""
+    config, address = short_config(Sink()), f"127.0.0.1:{free_port()}"
+    production = start_member(config, address, "--cluster.peer-name=a", binary=TOCSIN)
+    silence_id = post_silence(production.port, silence({"alertname": "Down"}))
+    shadow = start_shadow(config, [address], "--cluster.pushpull-interval=1s")
+    wait_for("the silence", lambda: get_json(shadow.port, f"/api/v2/silence/{silence_id}"), 30, 0.1)
+    production.kill()
+    production = start_member(config, address, "--cluster.peer-name=a", binary=TOCSIN)
+
+    def missing():
+        down = alert("Down", {"team": str(time.monotonic_ns())})
+        for server in (shadow, production):
+            post_alerts(server.port, down)
+        return findings(shadow, "missing")
+
+    assert "no longer has the silence" in wait_for("a difference", missing, 200, 1)[0]["reason"]
 
 
 def test_longer_group_wait_fails_without_comparing_the_configurations():

@@ -54,5 +54,6 @@ def test_ui_shadow_report_lists_errors_and_gaps():
         )
         browser.shot(f"shadow-{size}")
         browser.press(".shadow-panel a", "Why")
+        assert "&time=" in browser.driver.current_url
         browser.see("DiskFull", "absent", "its own notifications were not sent")
     assert browser.errors() == []

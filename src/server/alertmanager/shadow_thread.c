@@ -233,13 +233,16 @@ static bool apply_state(struct shadow_thread *shadow, struct str state, struct e
 
     while (gossip_full_state_next(&state, &key, &records, &is_malformed)) {
         const bool is_log = str_eq(key, STR("nfl"));
+        const bool is_silences = str_eq(key, STR("sil"));
         if (is_log && !nflog_replica(production->log).check(records, err))
             return false;
         if (is_log)
             merge_records(production, records);
+        if (is_silences)
+            shadow_compare_add_silences(shadow->compare, records);
 
         /* With production's later entries, the shadow would find nothing left to notify. */
-        if (str_eq(key, STR("sil")) || (is_log && !shadow->has_adopted_log))
+        if (is_silences || (is_log && !shadow->has_adopted_log))
             replica.deliver(replica.arg, key, records, /*full=*/true);
     }
     return !is_malformed || err_set(err, ERR_CORRUPT, "the state of a peer is malformed");

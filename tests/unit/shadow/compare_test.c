@@ -28,8 +28,23 @@ static struct production {
     uint32_t integration;
     int64_t entry_life_s;
     uint64_t restarts;
-    bool is_unreachable;
+    bool is_unreachable, has_lost_silences;
 } production;
+
+static void poll_production(void)
+{
+    struct buf records = { 0 };
+    struct silence_view *silences = silence_store_view(shadow.server.silences);
+    const struct silence *silence;
+    for (size_t cursor = 0; (silence = silence_view_next(silences, &cursor)) != NULL;)
+        silence_record_append(&records, silence);
+    if (!production.has_lost_silences)
+        shadow_compare_add_silences(shadow.compare, buf_view(&records));
+    shadow_compare_polled(shadow.compare, shadow_fixture_now(&shadow), /*members_count=*/3,
+                          production.restarts);
+    silence_view_release(silences);
+    buf_deinit(&records);
+}
 
 static void advance_s(int seconds)
 {
@@ -37,8 +52,7 @@ static void advance_s(int seconds)
         alert_fixture_run(&shadow.server, SHADOW_FIXTURE_POLL_S * 1000);
         shadow_fixture_step(&shadow);
         if (!production.is_unreachable)
-            shadow_compare_polled(shadow.compare, shadow_fixture_now(&shadow), /*members_count=*/3,
-                                  production.restarts);
+            poll_production();
     }
 }
 
@@ -256,7 +270,7 @@ static void alert_that_never_arrived_is_missing_once(void **state)
     production_notifies(A);
     expect(1, "did not receive");
     production_notifies(A);
-    expect(1, "\"alert\":\"{team=");
+    expect(1, "db\\\"}\",\"alert\":\"\"");
 }
 
 static void restart_does_not_excuse_an_absent_alert(void **state)
@@ -362,6 +376,33 @@ static void silenced_alert_is_missing_unless_the_silence_is_new(void **state)
     expect(0, "unknown");
     production_notifies(A);
     expect(1, "silenced");
+}
+
+static void silence_that_production_lost_is_named(void **state)
+{
+    (void)state;
+    start(DEFAULT_CONFIG);
+    (void)alert_fixture_silence(&shadow.server, A, 0, HOUR * 1000);
+    expect(0, "unknown");
+    production.restarts++;
+    production.has_lost_silences = true;
+    advance_s(5 * MINUTE);
+    fire(A, HOUR);
+    production_notifies(A);
+    expect(1, "no longer has the silence");
+}
+
+static void receiver_is_suspected_only_without_deliveries(void **state)
+{
+    (void)state;
+    start(CONFIG("group_by: [alertname]"));
+    fire(A, HOUR);
+    fire(B, HOUR);
+    production.group_key = "{}:{alertname=\"B\"}";
+    production_notifies(B);
+    expect(1, "Production muted");
+    fire("alertname=C", HOUR);
+    expect(2, "receiver was failing");
 }
 
 static void longer_group_wait_is_a_difference(void **state)
@@ -489,6 +530,15 @@ static void failed_polls_are_left_out(void **state)
     expect(0, "the only comparable");
 }
 
+static void immediate_first_poll_leaves_no_gap(void **state)
+{
+    (void)state;
+    shadow_fixture_init(&shadow, DEFAULT_CONFIG, /*bytes_max=*/SIZE_MAX);
+    alert_fixture_run(&shadow.server, 200);
+    poll_production();
+    expect(0, "\"gaps\":[]");
+}
+
 static void entries_of_the_first_poll_are_not_judged(void **state)
 {
     (void)state;
@@ -538,6 +588,8 @@ int main(void)
         CASE(inhibition_between_two_samples_is_no_difference),
         CASE(inhibition_lost_in_a_restart_is_no_difference),
         CASE(silenced_alert_is_missing_unless_the_silence_is_new),
+        CASE(silence_that_production_lost_is_named),
+        CASE(receiver_is_suspected_only_without_deliveries),
         CASE(longer_group_wait_is_a_difference),
         CASE(early_flush_of_an_existing_group_is_no_difference),
         CASE(shorter_group_wait_needs_several_groups),
@@ -549,6 +601,7 @@ int main(void)
         CASE(reload_with_shorter_timers_restarts_the_window),
         CASE(escalation_and_builtin_alert_are_no_difference),
         CASE(failed_polls_are_left_out),
+        CASE(immediate_first_poll_leaves_no_gap),
         CASE(entries_of_the_first_poll_are_not_judged),
         CASE(memory_limit_applies_only_to_unknown_alerts),
     };

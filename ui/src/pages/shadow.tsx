@@ -55,6 +55,9 @@ const PERIODS = ["30d", "14d", "7d", "1d", "1h"];
 const withCode = (text: string) =>
   text.split("`").map((part, i) => (i % 2 ? <code>{part}</code> : part));
 
+const whyLink = ({ alert, at }: Finding) =>
+  `#/why?filter=${encodeURIComponent(alert)}&time=${encodeURIComponent(at)}`;
+
 function Causes({ title, count, causes }: Differences) {
   if (count === 0) return null;
   return (
@@ -74,7 +77,7 @@ function Causes({ title, count, causes }: Differences) {
                   <Time at={finding.at} seconds /> <b>{finding.receiver}</b>{" "}
                   {finding.integration && serviceName(finding.integration)}{" "}
                   <code>{finding.alert || finding.groupKey}</code>{" "}
-                  <a href={`#/why?filter=${encodeURIComponent(finding.alert)}`}>Why</a>
+                  {finding.alert && <a href={whyLink(finding)}>Why</a>}
                 </li>
               )}
             </Paged>
@@ -122,8 +125,12 @@ function Sections({ report }: { report: Report }) {
       <section class={`shadow-panel shadow-verdict shadow-${report.result}`}>
         <h2>{report.headline}</h2>
         {report.notes.map((note) => (
-          <p class="dim">{withCode(note)}</p>
+          <p class="dim">{note}</p>
         ))}
+        <p class="dim">
+          <code>tocsinctl shadow report --production.url=URL</code> also compares the
+          configurations.
+        </p>
       </section>
       <Incidents receivers={report.receivers} />
       {report.differences.map((differences) => (

@@ -91,9 +91,10 @@ static void print_argument(struct ctl *ctl, struct str argument)
     buf_byte(&ctl->out, '\'');
 }
 
-/* Prints the command that explains the alerts with these labels, if there are any labels. */
-static void print_why_command(struct ctl *ctl, struct str labels)
+/* Prints the command that explains the incident of a finding, if the shadow had its alert. */
+static void print_why_command(struct ctl *ctl, const json_t *finding)
 {
+    const struct str labels = js_str(finding, "alert");
     struct matchers matchers;
     if (!matchers_parse(ctl->arena, MATCHER_FALLBACK, labels, &matchers, /*notice=*/NULL,
                         &(struct err){ 0 }) ||
@@ -104,6 +105,8 @@ static void print_why_command(struct ctl *ctl, struct str labels)
     buf_c(&ctl->out, COMMAND_PREFIX "alert why");
     if (ctl->flags.urls.n > 0 && !str_contains(ctl->flags.urls.v[0], STR("@")))
         print_argument(ctl, arena_printf(ctl->arena, "--url=%.*s", STR_ARG(ctl->flags.urls.v[0])));
+    const struct str at = js_str(finding, "at");
+    print_argument(ctl, arena_printf(ctl->arena, "--time=%.*s", STR_ARG(at)));
     buf_c(&ctl->out, " --");
 
     struct buf text = { 0 };
@@ -130,7 +133,7 @@ static void print_cause(struct ctl *ctl, const struct report_flags *flags, const
         print_text(ctl, "/", finding, "integration");
         print_text(ctl, "  ", finding, js_str(finding, "alert").n ? "alert" : "groupKey");
         buf_byte(&ctl->out, '\n');
-        print_why_command(ctl, js_str(finding, "alert"));
+        print_why_command(ctl, finding);
     }
 }
 
@@ -159,18 +162,17 @@ static void print_gaps(struct ctl *ctl, const struct report_flags *flags, const 
     }
 }
 
-static void print_report(struct ctl *ctl, const struct report_flags *flags, const json_t *report,
-                         int config_code)
+static void print_report(struct ctl *ctl, const struct report_flags *flags, const json_t *report)
 {
     print_text(ctl, "", report, "headline");
-    if (config_code == EXIT_DIFFERENT)
-        buf_c(&ctl->out, "\nThe configurations differ; see the end of this report.");
     const json_t *notes = js_at(report, "notes");
     for (size_t i = 0; i < json_array_size(notes); i++) {
         const char *note = json_string_value(json_array_get(notes, i));
         buf_byte(&ctl->out, '\n');
         buf_str(&ctl->out, ctl_one_line(ctl->arena, str_c(note ? note : "")));
     }
+    if (flags->production_url.n == 0)
+        buf_c(&ctl->out, "\nAdd --production.url=URL to compare the configurations too.");
     print_time(ctl, "\n\nSince:      ", report, "since");
     print_time(ctl, "\nLast poll:  ", report, "lastPollAt");
     buf_printf(&ctl->out, "\nPending:    %lld\n", (long long)js_i64(report, "pending"));
@@ -217,6 +219,17 @@ static int compare_configurations(struct ctl *ctl, const struct report_flags *fl
     return code;
 }
 
+/* Replaces the server's result, which covers only the notifications. Its headline becomes the first
+ * note, unless it has no result yet. */
+static void mark_configurations_different(json_t *report)
+{
+    if (!str_eq(js_str(report, "result"), STR("unknown")))
+        json_array_insert(json_object_get(report, "notes"), 0, json_object_get(report, "headline"));
+    json_object_set_new(report, "result", json_string("different"));
+    json_object_set_new(report, "headline",
+                        json_string("The configurations differ; see the end of this report."));
+}
+
 /* Appends the report, with the comparison of the configurations if that was requested. Returns the
  * exit code. */
 static int complete_report(struct ctl *ctl, const struct report_flags *flags, json_t *report)
@@ -229,8 +242,11 @@ static int complete_report(struct ctl *ctl, const struct report_flags *flags, js
     const struct str comparison = arena_str(ctl->arena, buf_view(&ctl->out));
     buf_reset(&ctl->out);
 
+    if (config_code == EXIT_DIFFERENT)
+        mark_configurations_different(report);
+
     int code = EXIT_UNKNOWN;
-    if (config_code == EXIT_DIFFERENT || str_eq(js_str(report, "result"), STR("different")))
+    if (str_eq(js_str(report, "result"), STR("different")))
         code = EXIT_DIFFERENT;
     else if (str_eq(js_str(report, "result"), STR("match")))
         code = EXIT_MATCH;
@@ -243,7 +259,7 @@ static int complete_report(struct ctl *ctl, const struct report_flags *flags, js
         return code;
     }
 
-    print_report(ctl, flags, report, config_code);
+    print_report(ctl, flags, report);
     if (comparison.n)
         buf_printf(&ctl->out, "\nConfiguration, from production to the shadow:\n%.*s",
                    STR_ARG(comparison));
