@@ -127,3 +127,19 @@ def test_status_page_names_a_sender_that_uses_api_v1(browser):
     call(server.port, "POST", "/api/v1/alerts", [], {"User-Agent": "backup-script"})
     browser.load(server.port, "#/status")
     browser.see("removed API v1", "127.0.0.1 backup-script")
+
+
+def test_ui_works_with_a_login_in_its_address(browser):
+    """A wall display has its password in the URL. The hash is bcrypt of "secret"."""
+    web = Path(scratch(), "web.yml")
+    web.write_text(
+        "basic_auth_users: {ann: $2b$04$wdTr0JedUidnsnE0pDGl/e/Rn/9VBv738dlYNb0PgK3niRbJU8q.C}"
+    )
+    server = Server(CONFIG, extra=[f"--web.config.file={web}"], wait=False)
+    wait_for("the server", lambda: call(server.port, "GET", "/").status == 401)
+    base = f"http://ann:secret@alerts.example:{server.port}/"
+
+    browser.phone(False)
+    browser.driver.get(base + "#/silences/new?filter=alertname%3DDiskFull")
+    browser.press("form.silence button.primary", "Silence")
+    browser.see("by ann", "Affected alerts")

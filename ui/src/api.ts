@@ -2,6 +2,7 @@
  * through this file. URLs are relative to the page, so any route prefix works without
  * configuration. */
 import { useEffect, useRef, useState } from "preact/hooks";
+import { absoluteUrl } from "./router";
 import { now, setServerTime } from "./time";
 
 export class ApiError extends Error {
@@ -23,7 +24,7 @@ export const SESSION_EXPIRED = "Your session has expired.";
 /* A redirect to a login page on another site fails in the same way as a lost connection. A request
  * that does not follow redirects distinguishes them. */
 const redirectsToLogin = (signal: AbortSignal) =>
-  fetch("api/v2/tocsin/session", { redirect: "manual", signal }).then(
+  fetch(absoluteUrl("api/v2/tocsin/session"), { redirect: "manual", signal }).then(
     (response) => response.type === "opaqueredirect",
     () => false,
   );
@@ -45,7 +46,7 @@ async function fetchWithTimeout(
       "X-Requested-With": "fetch",
       ...options.headers,
     };
-    const response = await fetch(path, { ...options, headers, signal: abort.signal });
+    const response = await fetch(absoluteUrl(path), { ...options, headers, signal: abort.signal });
     setServerTime(Date.parse(response.headers.get("Date") ?? ""));
     return response;
   } catch (e) {

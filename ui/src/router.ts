@@ -87,9 +87,15 @@ function karmaPlace(parts: string[]): Place {
 
 const currentPlace = () => placeOf(location.pathname, location.search, location.hash);
 
+/* Resolves a path against the page's address without its user name and password. fetch() rejects a
+ * URL that has them, and a copied link must not reveal them. */
+export const absoluteUrl = (path: string) =>
+  new URL(path, location.origin + location.pathname).href;
+
 /* Navigates to `href`, which is a relative URL ("query?g0.expr=up") or a fragment ("#/alerts"). */
 export function navigate(href: string, replace = false): void {
-  const url = new URL(href, location.href);
+  // The history accepts only URLs with the document's login, which location.href may omit.
+  const url = new URL(href, document.baseURI);
   if (href.startsWith("#")) url.search = "";
   history[replace ? "replaceState" : "pushState"](null, "", url);
   dispatchEvent(new Event("place"));

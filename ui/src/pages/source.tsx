@@ -5,6 +5,7 @@
  * rule and the rule is active, as on the other replicas of a cluster. */
 import { getV1, useLive } from "../api";
 import { Graph, ExternalLink } from "../parts";
+import { absoluteUrl } from "../router";
 import { HOUR_MS, formatIso, now } from "../time";
 import type { Alert, RuleGroup, Session } from "../types";
 
@@ -15,7 +16,7 @@ export type IsLocal = (alert: Alert) => boolean;
 const generatorParams = (alert: Alert) => new URLSearchParams(alert.generatorURL?.split("?")[1]);
 const expressionOf = (alert: Alert) => generatorParams(alert).get("g0.expr");
 const pointsHere = (alert: Alert) =>
-  alert.generatorURL?.split("?")[0].replace(/[^/]*$/, "") === new URL(".", location.href).href;
+  alert.generatorURL?.split("?")[0].replace(/[^/]*$/, "") === absoluteUrl(".");
 
 /* Returns a function that reports whether the expression of one of `alerts` can be evaluated here. */
 export function useIsLocal(alerts: Alert[], session: Session): IsLocal {
