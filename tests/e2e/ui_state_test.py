@@ -310,13 +310,26 @@ def test_running_query_hides_the_old_result_and_can_be_canceled(browser, port):
 
 def test_explanation_shows_an_error_at_the_node_that_causes_it(browser, port):
     """Neither of the two `depth` series has the label x, so the division fails. The error must
-    appear once, at the division, and not again at sum()."""
+    appear once in the tree, at the division, and not again at sum()."""
     browser.load(port, "query?g0.tab=explain&g0.expr=" + quote("sum(depth / on (x) depth)"))
     browser.see("2 series", "found duplicate series")
     wait_for("all counts", lambda: "counting" not in browser.text(), deadline=20, every=0.05)
-    assert browser.text().count("found duplicate series") == 1
-    assert browser.text().index("/ on (x)") < browser.text().index("found duplicate series")
+    (tree,) = browser.texts(".tree")
+    assert tree.count("found duplicate series") == 1
+    assert tree.index("/ on (x)") < tree.index("found duplicate series")
     assert_usable(browser)
+
+
+def test_tree_links_to_the_series_of_a_node(browser, port):
+    """Only the `depth` series with the value 900 has a match on the right side."""
+    shown = lambda: [name for name in ("mail", "video") if name in str(browser.texts("td"))]
+    for link, queues in ((">", ["video"]), ("1 without a match", ["mail"])):
+        browser.load(port, "query?g0.show_tree=1&g0.expr=" + quote("-(depth + (depth > 200))"))
+        browser.see("-1800", "1 without a match")
+        assert_usable(browser)
+        browser.shot("query tree")
+        browser.click(".tree a", link)
+        wait_for("the node's series", lambda: shown() == queues and "-1800" not in browser.text())
 
 
 def test_graph_tooltip_describes_the_nearest_sample(browser, port):

@@ -904,10 +904,10 @@ def test_ui_query_is_typed_run_and_shared(fixture, browser):
     browser.click("button", "graph")
     browser.find(".chart canvas")
     browser.shot("query")
-    browser.click("button", "explain")
+    browser.click("button", "Tree")
     browser.see("aggregation", 'up{job="gone", instance!=""}', "3 series")
     browser.shot("query explained")
-    browser.click("button", "graph")
+    browser.click("button", "Tree")
     webdriver.ActionChains(browser.driver, 0).click_and_hold(
         browser.find(".u-over")
     ).move_by_offset(100, 0).move_by_offset(200, 0).release().perform()

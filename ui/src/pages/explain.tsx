@@ -1,6 +1,6 @@
 /* Shows the syntax tree of an expression with the number of series at each node. If a query
  * returns nothing, the tree shows where the series are dropped. If it fails, the tree shows the
- * error at the node that causes it. */
+ * error at the node that causes it. Each node links to its own query. */
 import { postV1, useLive } from "../api";
 import { formatMatcher } from "../matchers";
 import { Loaded } from "../parts";
@@ -146,17 +146,19 @@ function useCount(expr: string | false, at: number | null): { count?: number; er
   return { count: response && Number(response.data.result[0]?.value?.[1] ?? 0), error };
 }
 
+interface TreeProps {
+  at: number | null; // the evaluation time in Unix milliseconds, or null for now
+  linkTo: (expr: string) => string; // returns the URL that shows the result of an expression
+}
+
 /* Renders a node and its children. `partner` is the text to append after `unless` to find the
  * series that have no match in the other operand. */
 function Branch({
   node,
   at,
+  linkTo,
   partner,
-}: {
-  node: Node;
-  at: number | null;
-  partner?: string | false;
-}) {
+}: TreeProps & { node: Node; partner?: string | false }) {
   while (node.type === "parenExpr") node = node.expr!;
   /* last_over_time() accepts neither modifier. */
   const plain = { ...node, anchored: false, smoothed: false };
@@ -164,8 +166,9 @@ function Branch({
     hasSeries(node) &&
     canFormat(node) &&
     (node.range ? `last_over_time(${formatNode(plain)})` : formatNode(node));
-  const { count, error } = useCount(text, at),
-    unmatchedCount = useCount(text && !!partner && `(${text}) unless${partner}`, at).count;
+  const { count, error } = useCount(text, at);
+  const unmatched = text && !!partner && `(${text}) unless${partner}`;
+  const unmatchedCount = useCount(unmatched, at).count;
   const parts = childrenOf(node),
     matchesOperands =
       !!text &&
@@ -175,7 +178,9 @@ function Branch({
       node.op !== "unless";
   return (
     <li>
-      <code class="label">{formatHead(node)}</code>{" "}
+      <a href={canFormat(node) ? linkTo(formatNode(node)) : undefined}>
+        <code class="label">{formatHead(node)}</code>
+      </a>{" "}
       <span class="dim">
         {KINDS[node.type]}
         {KINDS[node.type] && count !== undefined && ", "}
@@ -187,8 +192,10 @@ function Branch({
           counting…
         </span>
       )}
-      {!!unmatchedCount && (
-        <span class="warn">, {unmatchedCount} without a match on the other side</span>
+      {unmatched && !!unmatchedCount && (
+        <span class="warn">
+          , <a href={linkTo(unmatched)}>{unmatchedCount} without a match on the other side</a>
+        </span>
       )}
       {error && <div class="trouble failure">{error.message}</div>}
       {parts.length > 0 && (
@@ -197,6 +204,7 @@ function Branch({
             <Branch
               node={part}
               at={at}
+              linkTo={linkTo}
               partner={matchesOperands && `${formatMatching(node)} (${formatNode(parts[1 - i])})`}
             />
           ))}
@@ -206,7 +214,7 @@ function Branch({
   );
 }
 
-export function Explain({ expr, at }: { expr: string; at: number | null }) {
+export function Explain({ expr, at, linkTo }: TreeProps & { expr: string }) {
   const live = useLive(
     expr ? (signal) => postV1<Node>("parse_query", { query: expr }, signal) : null,
     expr,
@@ -216,7 +224,7 @@ export function Explain({ expr, at }: { expr: string; at: number | null }) {
     <Loaded live={live}>
       {({ data }) => (
         <ul class="tree">
-          <Branch node={data} at={at} />
+          <Branch node={data} at={at} linkTo={linkTo} />
         </ul>
       )}
     </Loaded>

@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { type ApiResponse, postV1 } from "../api";
 import { areBuckets } from "../heat";
 import { Copy, Empty, LabelList, Loading, ExternalLink, Time } from "../parts";
-import { type Place, navigate } from "../router";
+import { type Place, absoluteUrl, navigate } from "../router";
 import { formatExactDuration, fromField, now, parseDuration, toField } from "../time";
 import type { Exemplar, Histogram, QueryResult, Series } from "../types";
 import { Explain } from "./explain";
@@ -38,11 +38,6 @@ function parseUtc(text: string | null): number | null {
   return Date.parse(text.replace(" ", "T") + (hasSeconds ? "Z" : ":00Z")) || null;
 }
 
-function tabOf(name: string | null): string {
-  if (name === "0" || name === "graph") return "graph";
-  return name === "explain" || name === "tree" ? "explain" : "table";
-}
-
 function panelsOf(params: URLSearchParams): Panel[] {
   const panels: Panel[] = [];
   for (let i = 0; i === 0 || (params.has(`g${i}.expr`) && i < PANELS_MAX); i++) {
@@ -50,12 +45,13 @@ function panelsOf(params: URLSearchParams): Panel[] {
     const step =
         param("res_type") === "auto" ? 0 : Number(param("res_step") ?? param("step_input")),
       yMin = parseFloat(param("y_axis_min") ?? "");
+    const tab = param("tab");
     panels.push({
       expr: param("expr") ?? "",
-      tab: tabOf(param("tab")),
+      tab: tab === "0" || tab === "graph" ? "graph" : "table",
       range: parseDuration(param("range_input") ?? "1h") || 60 * MINUTE,
       end: parseUtc(param("end_input") || param("moment_input")),
-      tree: param("show_tree") === "1",
+      tree: param("show_tree") === "1" || tab === "explain" || tab === "tree",
       step: step > 0 ? step : null,
       density: Object.keys(POINTS).find((d) => d === param("res_density")) ?? "medium",
       mode:
@@ -109,22 +105,17 @@ function loadHistory(): string[] {
 
 export default function QueryPage({ place }: { place: Place }) {
   const panels = panelsOf(place.params);
-  const change = (i: number, changes: Partial<Panel> | null) =>
-    navigate(
-      urlOf(
-        changes === null
-          ? panels.filter((_, k) => k !== i)
-          : panels.map((panel, k) => (k === i ? { ...panel, ...changes } : panel)),
-      ),
-    );
+  const urlWith = (i: number, changes: Partial<Panel>) =>
+    urlOf(panels.map((panel, k) => (k === i ? { ...panel, ...changes } : panel)));
+  const remove = (i: number) => navigate(urlOf(panels.filter((_, k) => k !== i)));
   return (
     <>
       {panels.map((panel, i) => (
         <QueryPanel
           key={i}
           panel={panel}
-          update={(changes) => change(i, changes)}
-          remove={panels.length > 1 ? () => change(i, null) : undefined}
+          urlWith={(changes) => urlWith(i, changes)}
+          remove={panels.length > 1 ? () => remove(i) : undefined}
         />
       ))}
       <div class="tools">
@@ -134,12 +125,7 @@ export default function QueryPage({ place }: { place: Place }) {
           Add panel
         </button>
         <Copy
-          text={
-            new URL(
-              urlOf(panels.map((panel) => ({ ...panel, end: panel.end ?? now() }))),
-              location.href,
-            ).href
-          }
+          text={absoluteUrl(urlOf(panels.map((panel) => ({ ...panel, end: panel.end ?? now() }))))}
         >
           Copy permalink
         </Copy>
@@ -160,7 +146,7 @@ interface Outcome {
 /* Runs a panel's query whenever its parameters or `runCount` change. The outcome of an earlier run is
  * never returned, so a result cannot appear below an expression that did not produce it. */
 function useQuery(panel: Panel, step: number, runCount: number) {
-  const isWanted = !!panel.expr.trim() && panel.tab !== "explain";
+  const isWanted = !!panel.expr.trim();
   const key = JSON.stringify([
     panel.expr,
     panel.tab,
@@ -314,13 +300,14 @@ function GraphControls({
 
 function QueryPanel({
   panel,
-  update,
+  urlWith,
   remove,
 }: {
   panel: Panel;
-  update: (changes: Partial<Panel>) => void;
+  urlWith: (changes: Partial<Panel>) => string;
   remove?: () => void;
 }) {
+  const update = (changes: Partial<Panel>) => navigate(urlWith(changes));
   const [runCount, setRunCount] = useState(0);
   const [formatError, setFormatError] = useState("");
   useEffect(() => setFormatError(""), [panel.expr, runCount]);
@@ -347,7 +334,6 @@ function QueryPanel({
       : 1;
 
   const renderResult = () => {
-    if (panel.tab === "explain") return <Explain expr={panel.expr} at={panel.end} />;
     if (!panel.expr.trim())
       return <Empty>Type an expression and press Enter, or choose one of the metrics.</Empty>;
     if (isRunning)
@@ -381,20 +367,22 @@ function QueryPanel({
   return (
     <section class="panel">
       <Expression value={panel.expr} run={run} />
-      {panel.tree && panel.tab !== "explain" && <Explain expr={panel.expr} at={panel.end} />}
+      {panel.tree && (
+        <Explain
+          expr={panel.expr}
+          at={panel.end}
+          linkTo={(expr) => urlWith({ expr, tab: "table" })}
+        />
+      )}
       <div class="tools">
         <span class="group" role="group" aria-label="Show as">
-          {(["table", "graph", "explain"] as const).map((tab) => (
+          {(["table", "graph"] as const).map((tab) => (
             <button aria-pressed={panel.tab === tab} onClick={() => update({ tab })}>
               {tab}
             </button>
           ))}
         </span>
-        <button
-          aria-pressed={panel.tree}
-          disabled={panel.tab === "explain"}
-          onClick={() => update({ tree: !panel.tree })}
-        >
+        <button aria-pressed={panel.tree} onClick={() => update({ tree: !panel.tree })}>
           Tree
         </button>
         <button
@@ -440,16 +428,14 @@ function QueryPanel({
             hasBuckets={hasBuckets}
           />
         )}
-        {panel.tab !== "explain" && (
-          <label class="dim">
-            {panel.tab === "graph" ? "until" : "at"}{" "}
-            <input
-              type="datetime-local"
-              value={panel.end ? toField(panel.end) : ""}
-              onChange={(e) => update({ end: fromField(e.currentTarget.value) || null })}
-            />
-          </label>
-        )}
+        <label class="dim">
+          {panel.tab === "graph" ? "until" : "at"}{" "}
+          <input
+            type="datetime-local"
+            value={panel.end ? toField(panel.end) : ""}
+            onChange={(e) => update({ end: fromField(e.currentTarget.value) || null })}
+          />
+        </label>
       </div>
       {error && (
         <p class="trouble" role="alert">
