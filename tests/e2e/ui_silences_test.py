@@ -1,12 +1,24 @@
-"""Tests recurring silences and scoped roles in a real browser."""
+"""Tests recurring silences, scoped roles and the keyboard in a real browser."""
 
 import json
 import pathlib
 
 import pytest
+from selenium.webdriver import ActionChains, Keys
 from selenium.webdriver.support.select import Select
 
-from harness import Server, alert, call, post_silence, scratch, silence, skip_missing, wait_for
+from harness import (
+    Server,
+    alert,
+    call,
+    get_json,
+    post_alerts,
+    post_silence,
+    scratch,
+    silence,
+    skip_missing,
+    wait_for,
+)
 from maintenance_test import INTERVALS
 from roles_test import bearer
 from scopes_test import ACCESS, client
@@ -110,3 +122,29 @@ def test_ui_warns_of_changes_that_are_not_on_disk():
 
     browser.click("button", "Expire")
     browser.see(warning)
+
+
+def test_keyboard_alone_creates_a_silence():
+    """The first silence asks for a name. The second has it already, so the text is its comment."""
+    server = Server(BY_ALERTNAME)
+    if b'id="app"' not in call(server.port, "GET", "/").body:
+        skip_missing("esbuild, which builds the web UI")
+    browser = Browser()
+    keys = lambda *text: ActionChains(browser.driver).send_keys(*text).perform()
+    silences = lambda: get_json(server.port, "/api/v2/silences")
+
+    for count, (name, text) in enumerate([("DiskFull", "ann"), ("HostDown", "reboot")], 1):
+        post_alerts(server.port, alert(name))
+        browser.load(server.port, "#/alerts?filter=alertname%3D" + name)
+        browser.find("button[data-key=s]")
+        keys("js")
+        browser.find("dialog input:focus")
+        keys(text, Keys.ENTER)
+        wait_for("the silence", lambda: len(silences()) == count and not browser.texts("dialog"))
+    assert [stored["createdBy"] for stored in silences()] == ["ann", "ann"]
+    assert "reboot" in [stored["comment"] for stored in silences()]
+
+    browser.load(server.port, "#/history")
+    browser.find("summary", "DiskFull")
+    keys("j")
+    browser.find("summary:focus")

@@ -1,6 +1,6 @@
 /* The silence form, dialog, detail page and list. The form previews the alerts that the silence
  * would mute. */
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { get, send, useMutation, useLive, useTocsinApi } from "../api";
 import { saveAuthor, loadAuthor } from "../author";
 import {
@@ -365,6 +365,15 @@ export function SilenceForm({
   const [comment, setComment] = useState(initial.comment ?? existing?.comment ?? "");
   const [error, setError] = useState("");
 
+  /* In a dialog, a field takes the focus so that Enter submits. On a touch screen, that would open a
+   * keyboard over the preview. */
+  const form = useRef<HTMLFormElement>(null);
+  useEffect(() => {
+    if (!form.current?.closest("dialog") || matchMedia("(pointer: coarse)").matches) return;
+    const field = form.current.elements.namedItem(author ? "comment" : "author") as HTMLElement;
+    field.focus({ preventScroll: true });
+  }, []);
+
   const offered = firstSets.map((set) => distinct([...set, ...added], formatMatcher));
   const checked = offered.map((set) =>
     set.filter((matcher) => !removed.includes(formatMatcher(matcher))),
@@ -424,6 +433,7 @@ export function SilenceForm({
   };
   return (
     <form
+      ref={form}
       class="silence"
       onSubmit={(e) => {
         e.preventDefault();
@@ -525,6 +535,7 @@ export function SilenceForm({
       <label class="field">
         Creator{" "}
         <input
+          name="author"
           value={author}
           readOnly={!!session.user}
           onInput={(e) => setAuthor(e.currentTarget.value)}
@@ -534,6 +545,7 @@ export function SilenceForm({
       <label class="field wide">
         Comment{" "}
         <input
+          name="comment"
           value={comment}
           onInput={(e) => setComment(e.currentTarget.value)}
           placeholder="reason or ticket"
@@ -569,7 +581,7 @@ export function SilenceDialog({
   done: () => void;
 }) {
   const dialog = useRef<HTMLDialogElement>(null);
-  useEffect(() => {
+  useLayoutEffect(() => {
     dialog.current?.showModal();
     addEventListener("hashchange", close);
     return () => removeEventListener("hashchange", close);
@@ -594,7 +606,8 @@ export function SilenceDialog({
     );
   return (
     <dialog ref={dialog} onClose={close} aria-label="Silence">
-      <h2>
+      {/* The heading has the focus while the form loads, so that Enter does not press Close. */}
+      <h2 tabIndex={-1} autofocus>
         Silence{" "}
         <button class="close" aria-label="Close" onClick={close}>
           ✕
