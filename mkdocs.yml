@@ -67,11 +67,9 @@ nav:
   - reference/configuration.md
   - reference/web-configuration.md
   - reference/flags.md
-  - reference/thanos-flags.md
   - reference/tocsinctl.md
   - reference/api.md
   - reference/roles.md
-  - reference/routes.md
   - reference/metrics.md
   - reference/limits.md
   - concepts/admission.md
@@ -82,10 +80,11 @@ nav:
   - compatibility/prometheus.md
   - compatibility/thanos.md
   - compatibility/server.md
-  - compatibility/protocols.md
 - For developers:
   - developers/README.md
   - developers/results.md
+  - developers/protocols.md
+  - developers/routes.md
   - Internals:
     - developers/internals/alert-status.md
     - developers/internals/missing-data.md

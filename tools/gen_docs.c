@@ -1,7 +1,7 @@
 /* Prints a reference page from the tables in the source. Without an argument it is the
  * configuration, with "web" the web configuration, and with "routes" the role of each HTTP route.
  * With "schemas", it prints a JSON object that has the schema of each kind of file.
- * tools/gen_reference.py writes the output to docs/reference and docs/schemas. */
+ * tools/gen_reference.py writes the output to docs/. */
 #include "api/web/web.h"
 #include "base/buf.h"
 #include "base/compiler.h"
@@ -23,7 +23,7 @@ static const char head[] =
     "components run. [Run and reload a server](../guides/operate.md) explains how to check and\n"
     "apply a change.\n"
     "\n"
-    "An object that occurs at several paths is described once. The tables use these marks:\n"
+    "An object that occurs at several paths is described once. The lists use these marks:\n"
     "\n"
     "- *required*: The key must be present.\n"
     "- *secret*: The API and the web UI show the value as `<secret>`.\n"
@@ -44,8 +44,8 @@ static const char web_head[] =
 static const char routes_head[] =
     "# Roles by route\n"
     "\n"
-    "The table lists the [role](roles.md) that each route requires. A server serves only the "
-    "routes\n"
+    "The table lists the [role](../reference/roles.md) that each route requires.\n"
+    "A server serves only the routes\n"
     "of its components. In a path, `:name` stands for one segment and `*name` for the rest.\n"
     "The [class](../concepts/admission.md) is the priority of a request under load.\n"
     "\n"
@@ -69,15 +69,20 @@ struct page {
     size_t count;
 };
 
-/* Writes a Markdown table cell, which must not contain line breaks or raw vertical bars. */
-static void write_cell(struct buf *out, struct str text)
+static void write_one_line(struct buf *out, struct str text)
 {
-    for (size_t i = 0; i < text.n; i++) {
-        char c = text.p[i];
-        if (c == '|')
-            buf_byte(out, '\\');
-        buf_byte(out, c == '\n' ? ' ' : c);
-    }
+    for (size_t i = 0; i < text.n; i++)
+        buf_byte(out, text.p[i] == '\n' ? ' ' : text.p[i]);
+}
+
+/* Writes a link to the section of a path. The anchor of a heading omits its dots. */
+static void write_section_link(struct buf *out, const char *text, struct str path)
+{
+    buf_printf(out, "[%s](#", text);
+    for (size_t i = 0; i < path.n; i++)
+        if (path.p[i] != '.')
+            buf_byte(out, path.p[i]);
+    buf_byte(out, ')');
 }
 
 static struct section *section_of_type(struct page *p, const struct bind_type *type)
@@ -146,21 +151,20 @@ static void write_type(struct buf *out, const struct bind *f)
 static void write_row(struct page *p, struct buf *out, struct str path, struct str key,
                       const struct bind *f)
 {
-    buf_printf(out, "| `%.*s` | ", STR_ARG(key));
-    write_type(out, f);
-    buf_c(out, " | ");
-    if (f->fallback && *f->fallback) {
-        buf_byte(out, '`');
-        write_cell(out, str_c(f->fallback));
-        buf_byte(out, '`');
+    buf_printf(out, "- `%.*s` (", STR_ARG(key));
+    if (f->type) {
+        const struct section *known = section_of_type(p, f->type);
+        write_section_link(out, kind_text(f->kind), known ? str_c(known->path) : path);
+    } else {
+        write_type(out, f);
     }
-    buf_c(out, " | ");
-    write_cell(out, str_c(f->doc ? f->doc : ""));
-    const struct section *known = f->type ? section_of_type(p, f->type) : NULL;
-    if (known)
-        buf_printf(out, " It has the keys of `%s`.", known->path);
-    else if (f->type)
-        buf_printf(out, " See `%.*s` below.", STR_ARG(path));
+    buf_c(out, "): ");
+    write_one_line(out, str_c(f->doc ? f->doc : ""));
+    if (f->fallback && *f->fallback) {
+        buf_c(out, " Default: `");
+        write_one_line(out, str_c(f->fallback));
+        buf_c(out, "`.");
+    }
     if (f->required)
         buf_c(out, " *required*");
     if (f->secret)
@@ -171,7 +175,7 @@ static void write_row(struct page *p, struct buf *out, struct str path, struct s
         buf_c(out, " *template*");
     if (f->inactive)
         buf_c(out, " *not active*");
-    buf_c(out, " |\n");
+    buf_byte(out, '\n');
 }
 
 static void visit(void *arg, struct str path, const struct bind_type *owner,
@@ -202,7 +206,7 @@ static void write_keys(struct buf *out, const char *introduction, const struct b
             buf_printf(out, "\n## `%s`\n", s->path);
         else
             buf_c(out, "\n## Top-level keys\n");
-        buf_c(out, "\n| Key | Type | Default | Description |\n|---|---|---|---|\n");
+        buf_byte(out, '\n');
         buf_str(out, buf_view(&s->rows));
         buf_deinit(&s->rows);
     }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes docs/schemas and the generated pages of docs/reference. Run it with `./dev docs generate`.
+"""Writes docs/schemas and the generated pages of the manual. Run it with `./dev docs generate`.
 
 usage: tools/gen_reference.py BUILD_DIRECTORY
 
@@ -38,6 +38,34 @@ def markdown_text(text):
         f"`{part}`" if i % 2 else re.sub(r"(\*|\[|__)", r"\\\1", part).replace("<", "&lt;")
         for i, part in enumerate(parts)
     )
+
+
+# ---- Configuration ----
+
+# A key that has the same entry in this many sections is described only once.
+COMMON_SECTIONS_MIN = 5
+
+
+def configuration_page(build):
+    """Returns the page of gen_docs, with its most repeated entries moved to one section."""
+    page = output_of(build / "gen_docs")
+    entries = collections.Counter(re.findall(r"^(- (`\w+`) .*\n)", page, re.M))
+    common = {}
+    for (entry, key), count in entries.most_common():
+        if count >= COMMON_SECTIONS_MIN:
+            common.setdefault(key, entry)
+
+    sections = []
+    for section in page.split("\n## "):
+        keys = sorted(key for key, entry in common.items() if entry in section)
+        for key in keys:
+            section = section.replace(common[key], "")
+        if keys:
+            section += f"- [Common keys](#common-keys): {', '.join(keys)}\n"
+        sections.append(section)
+
+    introduction = "Common keys\n\nThese keys exist in the sections that name them.\n\n"
+    return "\n## ".join([*sections, introduction + "".join(sorted(common.values()))])
 
 
 # ---- Help pages ----
@@ -80,16 +108,6 @@ def server_flags_page(build):
     return "# Server flags\n\n" + help_to_markdown(
         output_of(build / "tocsin", "--help-long"), "## {}"
     )
-
-
-def thanos_flags_page(build):
-    page = "# Flags of the Thanos components\n"
-    for name in re.findall(
-        r"^  tocsin ([a-z]+)  ", output_of(build / "tocsin", "--help-long"), re.M
-    ):
-        text = output_of(build / "tocsin", name, "--help-long")
-        page += f"\n## tocsin {name}\n\n" + help_to_markdown(text, "### {}")
-    return page
 
 
 def tocsinctl_page(build):
@@ -187,16 +205,14 @@ def pages(build):
     """Returns {path: text} for all generated files. build is the directory of the programs."""
     build = Path(build).resolve()
     texts = {
-        "configuration.md": output_of(build / "gen_docs"),
-        "web-configuration.md": output_of(build / "gen_docs", "web"),
-        "routes.md": output_of(build / "gen_docs", "routes"),
-        "flags.md": server_flags_page(build),
-        "thanos-flags.md": thanos_flags_page(build),
-        "tocsinctl.md": tocsinctl_page(build),
-        "metrics.md": metrics_page(),
+        "reference/configuration.md": configuration_page(build),
+        "reference/web-configuration.md": output_of(build / "gen_docs", "web"),
+        "reference/flags.md": server_flags_page(build),
+        "reference/tocsinctl.md": tocsinctl_page(build),
+        "reference/metrics.md": metrics_page(),
+        "developers/routes.md": output_of(build / "gen_docs", "routes"),
     }
-    reference = {ROOT / "docs" / "reference" / name: NOTICE + text for name, text in texts.items()}
-    return reference | schemas(build)
+    return {ROOT / "docs" / name: NOTICE + text for name, text in texts.items()} | schemas(build)
 
 
 if __name__ == "__main__":

@@ -217,21 +217,18 @@ def test_ignored_settings_are_documented_as_differences():
         for name in re.findall(r"`(?:--)?([\w.*-]+)`", inactive)
     ]
     names = flags_marked("inactive", os.path.join(ROOT, "src", "server", "runtime", "flags.c"))
-    roles = text_of(os.path.join(ROOT, "docs", "compatibility", "thanos.md")) + "".join(
-        re.findall(
-            r"^### Accepted for compatibility.*?^#",
-            text_of(os.path.join(ROOT, "docs", "reference", "thanos-flags.md")),
-            re.M | re.S,
-        )
-    )
+    differences = text_of(os.path.join(ROOT, "docs", "compatibility", "thanos.md"))
     for path in glob.glob(os.path.join(ROOT, "src", "thanos", "*_role.c")):
+        role = os.path.basename(path).removesuffix("_role.c")
+        help_text = run([TOCSIN, role, "--help-long"]).stdout
+        listed = differences + help_text.partition("\nAccepted for compatibility")[2]
         for name in flags_marked("inactive", path):
-            assert re.search(rf"`--(\[no-\])?{re.escape(name)}[=`]", roles), (
+            assert re.search(rf"--(\[no-\])?{re.escape(name)}[=`\s]", listed), (
                 f"{path}: {name} has no effect and is not listed"
             )
 
     keys = re.findall(
-        r"^\| `(\w+)` .*\*not active\* \|$",
+        r"^- `(\w+)` .*\*not active\*$",
         text_of(os.path.join(ROOT, "docs", "reference", "configuration.md")),
         re.M,
     )
