@@ -12,6 +12,12 @@ theme:
   - {media: "(prefers-color-scheme: dark)", scheme: slate}
 extra_javascript: [mermaid.js]
 
+plugins:
+- meta  # Applies a .meta.yml file to all pages below its directory.
+- search:
+    # By default, punctuation is part of a word, so "SSO" would not find "(SSO)".
+    separator: '[\s\-,:()\[\]]+'
+
 markdown_extensions:
 - toc: {permalink: true}
 - pymdownx.highlight
@@ -38,6 +44,7 @@ nav:
   - guides/migrate-from-prometheus.md
   - tutorials/first-alert.md
   - tutorials/slack.md
+  - tutorials/pagerduty-email.md
   - tutorials/three-hosts.md
   - install/helm.md
   - install/kube-prometheus-stack.md

@@ -1,0 +1,3 @@
+# These pages would displace the answers to operators' questions.
+search:
+  exclude: true
