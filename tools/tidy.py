@@ -27,6 +27,7 @@ BANNED = {
     "strtol": "num_parse_i64",
     "strtoul": "num_parse_u64",
     "strtod": "num_parse_f64",
+    "malloc_trim": "mem_trim",
     "gmtime": "civil_from_unix",
     "localtime": "model/timezone.h",
     "mktime": "civil_to_unix",
@@ -38,7 +39,10 @@ BANNED = {
     "isspace": "ascii_is_space",
     "gets": "fs",
 }
-ALLOWED = {("src/base/num.c", "strtod"): "the wrapper itself"}
+ALLOWED = {
+    ("src/base/num.c", "strtod"): "the wrapper itself",
+    ("src/base/mem.c", "malloc_trim"): "the wrapper itself",
+}
 
 # The directory that wraps each library. No other code includes its header.
 LIBRARY_HEADERS = {

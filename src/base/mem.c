@@ -42,6 +42,11 @@ void mem_share_heaps(void)
     mallopt(M_ARENA_MAX, 2);
 }
 
+void mem_trim(void)
+{
+    malloc_trim(0);
+}
+
 void *mem_alloc(size_t n)
 {
     void *p = calloc(1, n ? n : 1);

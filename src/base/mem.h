@@ -45,6 +45,14 @@ void *mem_alloc_huge(size_t n);
  * thread allocates what another frees, because the freed memory is reused sooner. Call it once,
  * before other threads start. */
 void mem_share_heaps(void);
+
+/* Returns the free pages of all heaps to the operating system. glibc returns only the top of a heap
+ * by itself, so the rest would count against the memory limit.
+ *
+ * May be called on any thread, but locks each heap while it scans it. The server calls it
+ * periodically. Call it elsewhere only after a burst of work has freed its memory, or before a
+ * measurement that can reject work or stop a process. */
+void mem_trim(void);
 #define MEM_LARGE_BYTES (256u << 10)
 /* Makes malloc return blocks of MEM_LARGE_BYTES or more to the system when they are freed,
  * regardless of earlier allocations, so that memory usage drops after a burst. Call it once, before

@@ -40,7 +40,6 @@
 #include "scrape/schedule_int.h"
 #include "scrape/series_int.h"
 
-#include <malloc.h>
 #include <math.h>
 #include <sys/queue.h>
 #include <unistd.h>
@@ -220,7 +219,7 @@ static void trim_spares(void *arg)
         response_state_free(response_state_acquire(shard));
     shard->spare_idle = shard->spare_count;
     if (shard->spare_count < before)
-        malloc_trim(0);
+        mem_trim();
     if (shard->spare_count > 1)
         loop_timer_in(shard->loop, &shard->trim_timer, TRIM_INTERVAL_MS);
 }

@@ -44,7 +44,6 @@
 #include "server/supervisor/supervisor.h"
 
 #include <limits.h>
-#include <malloc.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -291,11 +290,10 @@ static void free_monitor(void *arg)
     self_monitor_free(((struct app *)arg)->monitor);
 }
 
-/* glibc returns only the top of a heap by itself, so it would keep most of what a burst took. */
 static void trim_heap(void *arg)
 {
     (void)arg;
-    malloc_trim(0);
+    mem_trim();
 }
 
 static bool begin_trimming(void *arg, struct err *err)

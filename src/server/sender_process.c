@@ -27,7 +27,6 @@
 #include "server/child/policy.h"
 #include "server/sandbox.h"
 
-#include <malloc.h>
 #include <stdlib.h>
 
 struct sender_process {
@@ -216,7 +215,7 @@ static void receive(void *arg, uint8_t type, struct str payload)
     case SENDER_PING:
         /* Memory that finished attempts have freed must not look like a leak. */
         alert_schema_table_deinit(&sender->schemas);
-        malloc_trim(0);
+        mem_trim();
         send_metrics(sender);
         break;
     default:

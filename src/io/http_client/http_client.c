@@ -34,7 +34,6 @@
 #include "io/http_client/http_client_int.h"
 #include "io/os/fd_limit.h"
 
-#include <malloc.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -495,7 +494,7 @@ static void trim_after_burst(struct http_client *client)
         return;
     client->calls_count_peak = 0;
     limit_spares(client, SPARES_IDLE);
-    malloc_trim(0);
+    mem_trim();
 }
 
 static struct http_call_state *state_new(struct http_client *client)

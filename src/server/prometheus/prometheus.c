@@ -35,7 +35,6 @@
 #include "tsdb/block/counter_cache.h"
 #include "tsdb/tsdb.h"
 
-#include <malloc.h>
 #include <unistd.h>
 
 /* The block duration in agent mode. The head holds up to one and a half times this range. */
@@ -392,7 +391,7 @@ static bool open_tsdb(struct prometheus *prom, struct err *err)
     const bool ok = tsdb_open(&tsdb_options, clock_wall_ms(), &prom->db, err);
 
     /* The temporary memory of replay counts against the limit until it is returned. */
-    malloc_trim(0);
+    mem_trim();
     return ok;
 }
 

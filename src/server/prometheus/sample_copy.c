@@ -16,8 +16,6 @@
 #include "model/storage/merge.h"
 #include "server/runtime/gossip_options.h"
 
-#include <malloc.h>
-
 enum {
     CONTEXT_MS_MIN = 5 * 60 * 1000,
     CONFIG_POLL_MS = 500,
@@ -158,7 +156,7 @@ bool sample_copy_serve(struct sample_copy *copy, struct str request, store_send 
     intervals_deinit(&state.missing);
     buf_deinit(&targets);
     if (request.n > 0)
-        malloc_trim(0);
+        mem_trim();
     return ok;
 }
 
@@ -457,7 +455,7 @@ static void copy_series(struct sample_copy *copy, struct copy_peer *peer, struct
     const bool is_past_retention = !ok && exceeds_retention(&transfer);
     copy_receiver_free(transfer.receiver);
     buf_deinit(&request);
-    malloc_trim(0);
+    mem_trim();
     ok = ok && (samples == 0 || tsdb_load_blocks(copy->options.db, &err));
 
     const struct log_field address = LOG_STR("peer", buf_view(&peer->address));

@@ -8,11 +8,11 @@
 #include "server/runtime/memory_budget.h"
 
 #include "base/arena_pool.h"
+#include "base/mem.h"
 #include "base/num.h"
 #include "io/os/clock_io.h"
 #include "io/sandbox/broker.h"
 
-#include <malloc.h>
 #include <unistd.h>
 
 #define CGROUP_LIST_BYTES_MAX 65536
@@ -113,7 +113,7 @@ static void trim(void *arg)
 {
     (void)arg;
     arena_pool_set_limit(0);
-    malloc_trim(0);
+    mem_trim();
 }
 
 static mono_ms now(void *arg)

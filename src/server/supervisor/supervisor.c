@@ -11,7 +11,6 @@
 #include "io/os/clock_io.h"
 #include "server/runtime/gossip_options.h"
 
-#include <malloc.h>
 #include <unistd.h>
 
 #define HEARTBEAT_OVERDUE_MS (HEARTBEAT_INTERVAL_MS * 3 / 2)
@@ -386,7 +385,7 @@ static void check_memory(void *arg)
     /* The allocator may still hold what this process freed after a burst of requests. Every new
      * metrics process would be killed for that memory unless it is returned first. */
     if (used_bytes >= stop_bytes && child_bytes) {
-        malloc_trim(0);
+        mem_trim();
         used_bytes = children_memory_bytes() + process_meter_read(&supervisor->own_meter);
     }
     report_memory_use(supervisor, child_bytes);

@@ -22,8 +22,6 @@
 #include "base/stopwatch.h"
 #include "tsdb/wal/checkpoint_int.h"
 
-#include <malloc.h>
-
 /* The number of series that are removed per acquisition of the index lock. */
 #define REMOVAL_BATCH 1024
 
@@ -392,7 +390,7 @@ static void return_memory(struct head *head)
     rwlock_write_unlock(&head->index_lock);
 
     head_pool_trim(&head->pool);
-    malloc_trim(0);
+    mem_trim();
 }
 
 void head_collect(struct head *head)
