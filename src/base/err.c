@@ -43,10 +43,12 @@ bool err_vset(struct err *err, enum err_code code, const char *fmt, va_list ap)
     char text[ERR_TEXT_MAX]; /* Format into a copy, because an argument may point into *err. */
     format(text, sizeof text, fmt, ap);
     err->code = code;
-    err->cause = ERR_CAUSE_NONE;
+    err->cause = code == ERR_TIMEOUT ? ERR_CAUSE_TIMEOUT : ERR_CAUSE_NONE;
+    err->http_status = 0;
     err->line = 0;
     err->column = 0;
     err->position_bytes = 0;
+    err->key = NULL;
     err->hint = NULL;
     memcpy(err->text, text, strlen(text) + 1);
     return false;
@@ -71,6 +73,24 @@ bool err_set_at(struct err *err, enum err_code code, uint32_t line, uint32_t col
     err->line = line;
     err->column = column;
     return false;
+}
+
+bool err_set_cause(struct err *err, enum err_code code, enum err_cause cause, const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    err_vset(err, code, fmt, ap);
+    va_end(ap);
+    return err_add_cause(err, cause);
+}
+
+bool err_set_key(struct err *err, const char *key, const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    err_vset(err, ERR_INVALID, fmt, ap);
+    va_end(ap);
+    return err_add_key(err, key);
 }
 
 static void prepend_context(struct err *err, const char *context)
@@ -100,6 +120,18 @@ bool err_wrap(struct err *err, const char *fmt, ...)
     return false;
 }
 
+bool err_set_text(struct err *err, const char *fmt, ...)
+{
+    char text[ERR_TEXT_MAX];
+    va_list ap;
+    va_start(ap, fmt);
+    format(text, sizeof text, fmt, ap);
+    va_end(ap);
+    memcpy(err->text, text, strlen(text) + 1);
+    err->position_bytes = 0;
+    return false;
+}
+
 bool err_wrap_position(struct err *err, const char *fmt, ...)
 {
     char position[ERR_TEXT_MAX];
@@ -123,6 +155,12 @@ bool err_wrap_line(struct err *err, uint32_t line)
 bool err_add_cause(struct err *err, enum err_cause cause)
 {
     err->cause = cause;
+    return false;
+}
+
+bool err_add_key(struct err *err, const char *key)
+{
+    err->key = key;
     return false;
 }
 
@@ -152,6 +190,30 @@ static enum err_code errno_code(int errnum)
     }
 }
 
+static enum err_cause errno_cause(int errnum)
+{
+    switch (errnum) {
+    case ENOENT:
+        return ERR_CAUSE_MISSING_FILE;
+    case EACCES:
+        return ERR_CAUSE_PERMISSION;
+    case EHOSTUNREACH:
+        return ERR_CAUSE_HOST_UNREACHABLE;
+    case ENETUNREACH:
+        return ERR_CAUSE_NETWORK_UNREACHABLE;
+    case ECONNREFUSED:
+        return ERR_CAUSE_REFUSED;
+    case EPIPE:
+        return ERR_CAUSE_CLOSED;
+    case ECONNRESET:
+        return ERR_CAUSE_RESET;
+    case ETIMEDOUT:
+        return ERR_CAUSE_TIMEOUT;
+    default:
+        return ERR_CAUSE_NONE;
+    }
+}
+
 bool err_errno(struct err *err, int errnum, const char *fmt, ...)
 {
     char context[ERR_TEXT_MAX];
@@ -166,11 +228,7 @@ bool err_errno(struct err *err, int errnum, const char *fmt, ...)
         err_set(err, errno_code(errnum), "%c%s", ascii_lower(text[0]), text + 1);
     else
         err_set(err, errno_code(errnum), "errno %d", errnum);
-
-    if (errnum == ECONNREFUSED)
-        err->cause = ERR_CAUSE_REFUSED;
-    else if (errnum == ECONNRESET || errnum == EPIPE)
-        err->cause = ERR_CAUSE_CLOSED;
+    err->cause = errno_cause(errnum);
 
     if (context[0])
         prepend_context(err, context);

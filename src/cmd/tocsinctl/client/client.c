@@ -75,7 +75,8 @@ static struct err request_error(const struct http_result *result, struct str url
     struct err err = result->err;
 
     /* A TLS port closes a plain connection without a response. */
-    if (err.cause == ERR_CAUSE_CLOSED && str_starts(url, STR("http://")))
+    const bool was_closed = err.cause == ERR_CAUSE_CLOSED || err.cause == ERR_CAUSE_RESET;
+    if (was_closed && str_starts(url, STR("http://")))
         err.hint = USE_HTTPS_HINT;
     else if ((size_t)err.cause < ARRAY_LEN(hints))
         err.hint = hints[err.cause];
