@@ -65,9 +65,9 @@ static bool receiver_check(struct binding *binding, void *object, struct err *er
     for (size_t i = 0; i < receiver->labels_map.n; i++) {
         struct str_pair pair = receiver->labels_map.v[i];
         if (str_eq(pair.key, STR("name")) && !str_eq(pair.value, receiver->name))
-            return err_set(err, ERR_INVALID,
-                           "receiver label \"name\" must match receiver name %s, got %s",
-                           bind_quote(receiver->name).text, bind_quote(pair.value).text);
+            return err_set_key(err, "labels",
+                               "receiver label \"name\" must match receiver name %s, got %s",
+                               bind_quote(receiver->name).text, bind_quote(pair.value).text);
         if (!str_eq(pair.key, STR("name")))
             pairs[n++] = pair;
     }
@@ -187,7 +187,7 @@ static void finish_integrations(struct config *config, struct config_receiver *r
             http_client_config_resolve(common->http_config, base, &config->arena);
         struct err err = { 0 };
         if (!type->finish(integration, &config->global.receivers, &config->arena, &err))
-            config_cursor_fail(cursor, common->line, "%s", err.text);
+            config_cursor_fail_key(cursor, common->line, err.key, "%s", err.text);
     }
 }
 
@@ -224,8 +224,8 @@ static void check_fallback(const struct config *config, const struct config_rece
         return;
     const uint32_t line = receiver->fallback->line;
     if (!name_is_known(receivers, receiver->fallback->receiver))
-        config_cursor_fail(cursor, line, "undefined receiver %s used in fallback",
-                           bind_quote(receiver->fallback->receiver).text);
+        config_cursor_fail_key(cursor, line, "receiver", "undefined receiver %s used in fallback",
+                               bind_quote(receiver->fallback->receiver).text);
     config_check_fallback_chain(config, receiver, line, cursor);
 }
 
@@ -267,8 +267,9 @@ static void finish_receivers(struct config *config, struct names *receivers,
     for (size_t i = 0; i < config->receivers_count; i++) {
         struct config_receiver *receiver = &config->receivers[i];
         if (!define_name(receivers, cursor->binding, receiver->name, receiver))
-            config_cursor_fail(cursor, receiver->line, "notification config name %s is not unique",
-                               bind_quote(receiver->name).text);
+            config_cursor_fail_key(cursor, receiver->line, "name",
+                                   "notification config name %s is not unique",
+                                   bind_quote(receiver->name).text);
         for (enum receiver_kind kind = 0; has_defaults && kind < RECEIVER_KINDS; kind++)
             finish_integrations(config, receiver, kind, base, cursor);
     }
@@ -281,17 +282,19 @@ static void define_intervals(struct named_interval_config *intervals, size_t cou
 {
     for (size_t i = 0; i < count; i++)
         if (!define_name(names, cursor->binding, intervals[i].name, &intervals[i]))
-            config_cursor_fail(cursor, intervals[i].line, "%s %s is not unique", noun,
-                               bind_quote(intervals[i].name).text);
+            config_cursor_fail_key(cursor, intervals[i].line, "name", "%s %s is not unique", noun,
+                                   bind_quote(intervals[i].name).text);
 }
 
-static void check_interval_names(const struct route_config *route, struct str_list used,
-                                 const struct names *intervals, struct config_cursor *cursor)
+static void check_interval_names(const struct route_config *route, const char *key,
+                                 struct str_list used, const struct names *intervals,
+                                 struct config_cursor *cursor)
 {
     for (size_t i = 0; i < used.n; i++)
         if (!name_is_known(intervals, used.v[i]))
-            config_cursor_fail(cursor, route->line, "undefined time interval %s used in route",
-                               bind_quote(used.v[i]).text);
+            config_cursor_fail_key(cursor, route->line, key,
+                                   "undefined time interval %s used in route",
+                                   bind_quote(used.v[i]).text);
 }
 
 /* Checks the names that a route and its descendants use, and their escalation steps. */
@@ -299,10 +302,13 @@ static void check_routes(const struct route_config *route, const struct names *r
                          const struct names *intervals, struct config_cursor *cursor)
 {
     if (route->receiver.n && !name_is_known(receivers, route->receiver))
-        config_cursor_fail(cursor, route->line, "undefined receiver %s used in route",
-                           bind_quote(route->receiver).text);
-    check_interval_names(route, route->active_time_intervals, intervals, cursor);
-    check_interval_names(route, route->mute_time_intervals, intervals, cursor);
+        config_cursor_fail_key(cursor, route->line, "receiver",
+                               "undefined receiver %s used in route",
+                               bind_quote(route->receiver).text);
+    check_interval_names(route, "active_time_intervals", route->active_time_intervals, intervals,
+                         cursor);
+    check_interval_names(route, "mute_time_intervals", route->mute_time_intervals, intervals,
+                         cursor);
 
     struct err err = { 0 };
     if (!bind_failed(cursor->binding, route) &&
@@ -317,16 +323,20 @@ static void check_routes(const struct route_config *route, const struct names *r
 static void check_root_route(const struct route_config *root, struct config_cursor *cursor)
 {
     if (root->receiver.n == 0 && !bind_failed(cursor->binding, root))
-        config_cursor_fail(cursor, root->line, "root route must specify a default receiver");
+        config_cursor_fail_key(cursor, root->line, "receiver",
+                               "root route must specify a default receiver");
     if (root->matchers.n || root->match.texts.n || root->match_re.texts.n)
-        config_cursor_fail(cursor, root->line, "root route must not have any matchers");
+        config_cursor_fail_key(cursor, root->line, "matchers",
+                               "root route must not have any matchers");
     if (root->mute_time_intervals.n)
-        config_cursor_fail(cursor, root->line, "root route must not have any mute time intervals");
+        config_cursor_fail_key(cursor, root->line, "mute_time_intervals",
+                               "root route must not have any mute time intervals");
     if (root->active_time_intervals.n)
-        config_cursor_fail(cursor, root->line,
-                           "root route must not have any active time intervals");
+        config_cursor_fail_key(cursor, root->line, "active_time_intervals",
+                               "root route must not have any active time intervals");
     if (root->continues)
-        config_cursor_fail(cursor, root->line, "cannot have continue in root route");
+        config_cursor_fail_key(cursor, root->line, "continue",
+                               "cannot have continue in root route");
 }
 
 static void check_alertmanager_config(struct config *config, struct config_cursor *cursor)
@@ -816,7 +826,7 @@ static struct str revise_message(struct config *config, const struct bind_error 
 {
     const struct config_variables *variables = &config->variables;
     struct arena *arena = &config->arena;
-    if (str_starts(error->message, STR("unknown key"))) {
+    if (error->cause == ERR_CAUSE_UNKNOWN_KEY) {
         if (str_starts(error->key, STR("receivers[")) && str_ends(error->key, STR("].escalation")))
             return STR("unknown key; put it on a route, or on the receiver in the extensions file "
                        "(--config.extensions-file)");
@@ -842,7 +852,7 @@ static void revise_errors(struct config *config, enum config_scope excluded,
                           struct binding *binding)
 {
     const struct bind_errors errors = binding->errors;
-    binding->errors = (struct bind_errors){ .total = errors.total - errors.count };
+    binding->errors = (struct bind_errors){ 0 };
     for (size_t i = 0; i < config->variables.uses_count && excluded != CONFIG_ALERTMANAGER; i++) {
         const struct variable_use *use = &config->variables.uses[i];
         binding->file = use->source->path;
@@ -855,7 +865,9 @@ static void revise_errors(struct config *config, enum config_scope excluded,
         binding->file = errors.v[i].file;
         bind_error_add(binding, errors.v[i].line, errors.v[i].key,
                        revise_message(config, &errors.v[i]));
+        bind_error_set_cause(binding, errors.v[i].cause);
     }
+    binding->errors.total += errors.total - errors.count;
 }
 
 static void hide_variables_in_notices(const struct config *config, struct notices *notices)

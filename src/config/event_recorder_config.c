@@ -49,16 +49,16 @@ static bool webhook_check(struct binding *binding, void *object, struct err *err
     struct err why = { 0 };
     if (!str_eq(output->url, STR(BIND_SECRET_TEXT)) &&
         !http_url_check(binding->arena, output->url, &output->url, &why))
-        return err_set(err, ERR_INVALID,
-                       "event_recorder webhook output requires an absolute http(s) url");
+        return err_set_key(err, "url",
+                           "event_recorder webhook output requires an absolute http(s) url");
     if (output->batch_max_events < 0 || output->batch_max_bytes < 0 ||
         output->batch_flush_interval_ms < 0)
-        return err_set(err, ERR_INVALID,
-                       "event_recorder webhook batch settings cannot be negative");
+        return err_set_key(err, "batch",
+                           "event_recorder webhook batch settings cannot be negative");
     if (!output->batch &&
         (output->batch_max_events || output->batch_max_bytes || output->batch_flush_interval_ms))
-        return err_set(err, ERR_INVALID,
-                       "event_recorder webhook batch settings require batch: true");
+        return err_set_key(err, "batch",
+                           "event_recorder webhook batch settings require batch: true");
     return true;
 }
 
@@ -95,26 +95,26 @@ static bool kafka_check(struct binding *binding, void *object, struct err *err)
     struct event_kafka_output *output = object;
 
     if (output->brokers.n == 0)
-        return err_set(err, ERR_INVALID, "event_recorder kafka: at least one broker is required");
+        return err_set_key(err, "brokers", "event_recorder kafka: at least one broker is required");
     for (size_t i = 0; i < output->brokers.n; i++)
         if (output->brokers.v[i].n == 0)
-            return err_set(err, ERR_INVALID,
-                           "event_recorder kafka: broker entries must be non-empty");
+            return err_set_key(err, "brokers",
+                               "event_recorder kafka: broker entries must be non-empty");
 
     if (!is_empty_or_among(output->acks, acks, ARRAY_LEN(acks)))
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "acks",
             "event_recorder kafka: unknown acks \"%.*s\", must be \"none\", \"leader\", or \"all\"",
             STR_ARG(output->acks));
     if (!is_empty_or_among(output->compression, codecs, ARRAY_LEN(codecs)))
-        return err_set(err, ERR_INVALID, "event_recorder kafka: unknown compression \"%.*s\"",
-                       STR_ARG(output->compression));
+        return err_set_key(err, "compression", "event_recorder kafka: unknown compression \"%.*s\"",
+                           STR_ARG(output->compression));
 
     if (output->format.n == 0)
         output->format = STR("json");
     if (!str_eq(output->format, STR("json")) && !str_eq(output->format, STR("protobuf")))
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "format",
             "event_recorder kafka: unknown format \"%.*s\", must be \"json\" or \"protobuf\"",
             STR_ARG(output->format));
     return true;

@@ -133,8 +133,8 @@ static void index_entry(struct loader *loader, struct map *entries, const char *
     if (name.n == 0)
         config_cursor_fail(&loader->cursor, line, "missing %s", key);
     else if (map_put(entries, name, entry))
-        config_cursor_fail(&loader->cursor, line, "%s %s is not unique", key,
-                           bind_quote(name).text);
+        config_cursor_fail_key(&loader->cursor, line, key, "%s %s is not unique", key,
+                               bind_quote(name).text);
 }
 
 /* Runs the checks that do not depend on the main configuration. */
@@ -252,11 +252,12 @@ static void extend_substitute(struct loader *loader, enum tristate *setting,
 /* Returns a receiver of the main configuration. Records an error and returns NULL if there is none
  * with this name. */
 static struct config_receiver *resolve_receiver(struct loader *loader, struct config *config,
-                                                struct str name, uint32_t line)
+                                                const char *key, struct str name, uint32_t line)
 {
     struct config_receiver *receiver = map_get(&config->receivers_by_name, name);
     if (!receiver)
-        config_cursor_fail(&loader->cursor, line, "undefined receiver %s", bind_quote(name).text);
+        config_cursor_fail_key(&loader->cursor, line, key, "undefined receiver %s",
+                               bind_quote(name).text);
     return receiver;
 }
 
@@ -264,14 +265,16 @@ static struct config_receiver *resolve_receiver(struct loader *loader, struct co
 static void extend_receiver(struct loader *loader, struct config *config,
                             struct receiver_extension *entry)
 {
-    struct config_receiver *receiver = resolve_receiver(loader, config, entry->name, entry->line);
+    struct config_receiver *receiver =
+        resolve_receiver(loader, config, "name", entry->name, entry->line);
     if (!receiver)
         return;
 
     struct delayed_receiver *fallback = entry->fallback;
     if (fallback && receiver->fallback)
         warn_of_override(loader, fallback->line, "fallback");
-    else if (fallback && resolve_receiver(loader, config, fallback->receiver, fallback->line))
+    else if (fallback &&
+             resolve_receiver(loader, config, "receiver", fallback->receiver, fallback->line))
         receiver->fallback = fallback;
 
     if (receiver->mute_action == MUTE_ACTION_UNSET)
@@ -285,7 +288,7 @@ static void extend_receiver(struct loader *loader, struct config *config,
     size_t kept = 0;
     for (size_t i = 0; i < entry->escalation_count; i++) {
         const struct delayed_receiver step = entry->escalation[i];
-        if (resolve_receiver(loader, config, step.receiver, step.line))
+        if (resolve_receiver(loader, config, "receiver", step.receiver, step.line))
             entry->escalation[kept++] = step;
     }
     entry->escalation_count = kept;
@@ -391,8 +394,8 @@ static void extend_jobs(struct loader *loader, struct config *config)
     for (size_t i = 0; i < loader->sections.jobs_count; i++) {
         const struct job_extension *entry = &loader->sections.jobs[i];
         if (map_get(&loader->jobs, entry->job_name))
-            config_cursor_fail(&loader->cursor, entry->line, "undefined job %s",
-                               bind_quote(entry->job_name).text);
+            config_cursor_fail_key(&loader->cursor, entry->line, "job_name", "undefined job %s",
+                                   bind_quote(entry->job_name).text);
     }
 }
 

@@ -82,6 +82,7 @@ struct config_finding config_finding_from_bind_error(enum finding_kind kind, str
                                     .line = error->line,
                                     .field = error->key,
                                     .message = error->message,
+                                    .cause = error->cause,
                                     .remedy = remedy };
 }
 

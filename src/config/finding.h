@@ -59,6 +59,7 @@ struct config_finding {
     struct str field;   /* For example "receivers[0].slack_configs[0].title". May be empty. */
     struct str message; /* Never quotes the value of a secret field. */
     const char *remedy; /* What to change, as a static string. NULL if the message says it. */
+    enum err_cause cause;
 };
 
 /* The strings of `finding` are valid only during the call. */

@@ -128,11 +128,11 @@ static bool check_external_labels(const struct prometheus_global_config *global,
     for (size_t i = 0; i < global->external_labels.n; i++) {
         struct str_pair pair = global->external_labels.v[i];
         if (!(legacy ? label_name_is_classic(pair.key) : label_name_is_utf8(pair.key)))
-            return err_set(err, ERR_INVALID, "%s is not a valid label name",
-                           bind_quote(pair.key).text);
+            return err_set_key(err, "external_labels", "%s is not a valid label name",
+                               bind_quote(pair.key).text);
         if (!utf8_valid(pair.value))
-            return err_set(err, ERR_INVALID, "%s is not a valid label value",
-                           bind_quote(pair.value).text);
+            return err_set_key(err, "external_labels", "%s is not a valid label value",
+                               bind_quote(pair.value).text);
     }
     return true;
 }
@@ -147,12 +147,13 @@ static bool global_check(struct binding *binding, void *object, struct err *err)
     if (!check_external_labels(&global->prometheus, err))
         return false;
     if (scrape->timeout_ms > scrape->interval_ms)
-        return err_set(err, ERR_INVALID, "global scrape timeout greater than scrape interval");
+        return err_set_key(err, "scrape_timeout",
+                           "global scrape timeout greater than scrape interval");
     struct err why;
 
     /* The pointer is NULL only if the key is absent, so an explicitly empty list is checked too. */
     if (scrape->protocols.v && !scrape_protocols_check(scrape->protocols, &why))
-        return err_set(err, ERR_INVALID, "%s for global config", why.text);
+        return err_set_key(err, "scrape_protocols", "%s for global config", why.text);
     return true;
 }
 

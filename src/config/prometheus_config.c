@@ -31,16 +31,17 @@ static bool retention_check(struct binding *binding, void *object, struct err *e
     if (retention->size_bytes.v < 0) {
         struct buf text = { 0 };
         size_write(&text, retention->size_bytes.v);
-        err_set(err, ERR_INVALID,
-                "'storage.tsdb.retention.size' must be greater than or equal to 0, got %.*s",
-                STR_ARG(buf_view(&text)));
+        err_set_key(err, "size",
+                    "'storage.tsdb.retention.size' must be greater than or equal to 0, got %.*s",
+                    STR_ARG(buf_view(&text)));
         buf_deinit(&text);
         return false;
     }
     if (retention->percentage < 0 || retention->percentage > 100)
-        return err_set(err, ERR_INVALID,
-                       "'storage.tsdb.retention.percentage' must be in the range [0, 100], got %g",
-                       retention->percentage);
+        return err_set_key(
+            err, "percentage",
+            "'storage.tsdb.retention.percentage' must be in the range [0, 100], got %g",
+            retention->percentage);
     return true;
 }
 
@@ -83,11 +84,12 @@ static bool tsdb_check(struct binding *binding, void *object, struct err *err)
     tsdb->out_of_order_shown_ms = tsdb->out_of_order_time_window_ms;
     if (tsdb->chunk_encoding_floats.n && !str_eq(tsdb->chunk_encoding_floats, STR("xor")) &&
         !str_eq(tsdb->chunk_encoding_floats, STR("xor2")))
-        return err_set(err, ERR_INVALID,
-                       "'storage.tsdb.chunk_encoding.floats' must be 'xor' or 'xor2', or the field "
-                       "must be omitted "
-                       "entirely, got %s",
-                       bind_quote(tsdb->chunk_encoding_floats).text);
+        return err_set_key(
+            err, "chunk_encoding",
+            "'storage.tsdb.chunk_encoding.floats' must be 'xor' or 'xor2', or the field "
+            "must be omitted "
+            "entirely, got %s",
+            bind_quote(tsdb->chunk_encoding_floats).text);
     return true;
 }
 
@@ -208,9 +210,10 @@ static void add_jobs(struct jobs *jobs, struct scrape_config *configs, size_t co
 
         const char *first = map_get(&jobs->positions_by_name, job->job_name);
         if (first)
-            config_cursor_fail(cursor, job->line,
-                               "found multiple scrape configs with job name %s, first found in %s",
-                               bind_quote(job->job_name).text, first);
+            config_cursor_fail_key(
+                cursor, job->line, "job_name",
+                "found multiple scrape configs with job name %s, first found in %s",
+                bind_quote(job->job_name).text, first);
         else if (job->job_name.n)
             map_put(&jobs->positions_by_name, job->job_name,
                     discard_const(arena_printf(binding->arena, "%.*s%s%u", STR_ARG(binding->file),

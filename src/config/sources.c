@@ -110,8 +110,8 @@ void config_cursor_report(struct config_cursor *cursor, const struct err *err)
     if (section && cursor->binding->errors.count < BIND_ERRORS_MAX) {
         buf_str(&path, section->key->text);
         const struct yaml_node *object = line ? find_path(section->value, line, &path) : NULL;
-        if (object)
-            line = yaml_line_of_subject(object, err_text(err));
+        if (object && err->key)
+            line = yaml_line_of_key(object, str_c(err->key));
         else if (line == 0)
             line = section->key->line;
     }
@@ -127,6 +127,19 @@ void config_cursor_fail(struct config_cursor *cursor, uint32_t line, const char 
     err_vset(&err, ERR_INVALID, fmt, ap);
     va_end(ap);
     err.line = line;
+    config_cursor_report(cursor, &err);
+}
+
+void config_cursor_fail_key(struct config_cursor *cursor, uint32_t line, const char *key,
+                            const char *fmt, ...)
+{
+    struct err err;
+    va_list ap;
+    va_start(ap, fmt);
+    err_vset(&err, ERR_INVALID, fmt, ap);
+    va_end(ap);
+    err.line = line;
+    err.key = key;
     config_cursor_report(cursor, &err);
 }
 

@@ -58,7 +58,11 @@ struct str config_cursor_global(struct config_cursor *cursor, const char *key);
 void config_cursor_fail(struct config_cursor *cursor, uint32_t line, const char *fmt, ...)
     PRINTF_LIKE(3, 4);
 
-/* Like config_cursor_fail(), with the line and text of err. */
+/* Like config_cursor_fail(), but reports the line of `key` if the object has it. It may be NULL. */
+void config_cursor_fail_key(struct config_cursor *cursor, uint32_t line, const char *key,
+                            const char *fmt, ...) PRINTF_LIKE(4, 5);
+
+/* Like config_cursor_fail_key(), with the line, key and text of err. */
 void config_cursor_report(struct config_cursor *cursor, const struct err *err);
 
 /* Combines the cursor's documents into one mapping, which is allocated in the binding's arena and

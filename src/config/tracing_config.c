@@ -71,17 +71,17 @@ static bool check(struct binding *binding, void *object, struct err *err)
 
         /* Only headers in Prometheus's form, a plain string, have restricted names. */
         if (tracing->headers[i].text.n && str_eq_nocase(name, STR("authorization")))
-            return err_set(err, ERR_INVALID,
-                           "custom authorization header configuration is not yet supported");
+            return err_set_key(err, "headers",
+                               "custom authorization header configuration is not yet supported");
         if (tracing->headers[i].text.n && remote_header_is_reserved(name))
-            return err_set(err, ERR_INVALID, "%.*s is a reserved header. It must not be changed",
-                           STR_ARG(name));
+            return err_set_key(err, "headers", "%.*s is a reserved header. It must not be changed",
+                               STR_ARG(name));
     }
 
     if (tracing->compression.n && !str_eq(tracing->compression, STR("gzip")))
-        return err_set(err, ERR_INVALID,
-                       "invalid compression type %.*s provided, valid options: gzip",
-                       STR_ARG(tracing->compression));
+        return err_set_key(err, "compression",
+                           "invalid compression type %.*s provided, valid options: gzip",
+                           STR_ARG(tracing->compression));
     return true;
 }
 

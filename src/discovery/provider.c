@@ -37,11 +37,11 @@ bool provider_check_url(struct binding *binding, struct str url, struct err *err
     if (url.n == 0)
         return err_set(err, ERR_INVALID, "URL is missing");
     if (!provider_parse_url(binding, url, &u, err))
-        return false;
+        return err_add_key(err, "url");
     if (!str_eq(u.scheme, STR("http")) && !str_eq(u.scheme, STR("https")))
-        return err_set(err, ERR_INVALID, "URL scheme must be 'http' or 'https'");
+        return err_set_key(err, "url", "URL scheme must be 'http' or 'https'");
     if (u.host.n == 0)
-        return err_set(err, ERR_INVALID, "host is missing in URL");
+        return err_set_key(err, "url", "host is missing in URL");
     return true;
 }
 

@@ -29,15 +29,16 @@ static bool heartbeat_check(struct binding *b, void *object, struct err *err)
 {
     struct heartbeat_config *heartbeat = object;
     if (!name_is_valid(heartbeat->name))
-        return err_set(err, ERR_INVALID,
-                       "invalid heartbeat name %s: use up to %d letters, digits, '-', '_' and '.', "
-                       "starting with a letter or digit",
-                       bind_quote(heartbeat->name).text, NAME_BYTES_MAX);
+        return err_set_key(
+            err, "name",
+            "invalid heartbeat name %s: use up to %d letters, digits, '-', '_' and '.', "
+            "starting with a letter or digit",
+            bind_quote(heartbeat->name).text, NAME_BYTES_MAX);
     if (heartbeat->timeout_ms < TIMEOUT_MIN_MS)
-        return err_set(err, ERR_INVALID, "heartbeat %s needs a timeout of at least 1s",
-                       bind_quote(heartbeat->name).text);
+        return err_set_key(err, "timeout", "heartbeat %s needs a timeout of at least 1s",
+                           bind_quote(heartbeat->name).text);
     if (!config_label_set_check(&heartbeat->labels_map, err))
-        return false;
+        return err_add_key(err, "labels");
 
     struct label *v = arena_alloc_array(b->arena, heartbeat->labels_map.n + 2, sizeof *v);
     size_t n = 0;
@@ -46,11 +47,11 @@ static bool heartbeat_check(struct binding *b, void *object, struct err *err)
     for (size_t i = 0; i < heartbeat->labels_map.n; i++) {
         const struct str_pair *pair = &heartbeat->labels_map.v[i];
         if (!config_label_name_ok(b, pair->key))
-            return err_set(err, ERR_INVALID, "invalid label name %s in heartbeat labels",
-                           bind_quote(pair->key).text);
+            return err_set_key(err, "labels", "invalid label name %s in heartbeat labels",
+                               bind_quote(pair->key).text);
         if (str_eq(pair->key, v[0].name) || str_eq(pair->key, v[1].name))
-            return err_set(err, ERR_INVALID, "label %s is reserved in heartbeat labels",
-                           bind_quote(pair->key).text);
+            return err_set_key(err, "labels", "label %s is reserved in heartbeat labels",
+                               bind_quote(pair->key).text);
         v[n++] = (struct label){ pair->key, pair->value };
     }
     heartbeat->alert_labels = labels_normalize(v, n);
@@ -71,9 +72,11 @@ bool heartbeat_config_check_all(const struct heartbeat_config *v, size_t n, stru
         if (v[i].name.n == 0)
             return err_set_at(err, ERR_INVALID, v[i].line, /*column=*/0,
                               "empty or null entry in heartbeats");
-        if (heartbeat_config_find(v, i, v[i].name))
-            return err_set_at(err, ERR_INVALID, v[i].line, /*column=*/0,
-                              "heartbeat name %s is not unique", bind_quote(v[i].name).text);
+        if (heartbeat_config_find(v, i, v[i].name)) {
+            err_set_at(err, ERR_INVALID, v[i].line, /*column=*/0, "heartbeat name %s is not unique",
+                       bind_quote(v[i].name).text);
+            return err_add_key(err, "name");
+        }
     }
     return true;
 }

@@ -21,9 +21,9 @@ static bool fallback_check(struct binding *b, void *object, struct err *err)
     const struct delayed_receiver *fallback = object;
     (void)b;
     if (fallback->receiver.n == 0)
-        return err_set(err, ERR_INVALID, "missing receiver in fallback");
+        return err_set_key(err, "receiver", "missing receiver in fallback");
     return fallback->after_ms > 0 ||
-           err_set(err, ERR_INVALID, "fallback needs a positive duration in after");
+           err_set_key(err, "after", "fallback needs a positive duration in after");
 }
 
 static const struct bind fallback_fields[] = {
@@ -96,20 +96,20 @@ static bool check_group_by(struct binding *b, struct route_config *route, struct
         else if (config_label_name_ok(b, name))
             labels[route->group_by_labels_count++] = name;
         else
-            ok = err_set(err, ERR_INVALID, "invalid label name %s in group_by list",
-                         bind_quote(name).text);
+            ok = err_set_key(err, "group_by", "invalid label name %s in group_by list",
+                             bind_quote(name).text);
     }
 
     if (ok && route->group_by_all && route->group_by_labels_count)
-        ok = err_set(err, ERR_INVALID,
-                     "cannot have wildcard group_by (`...`) and other labels at the same time");
+        ok = err_set_key(err, "group_by",
+                         "cannot have wildcard group_by (`...`) and other labels at the same time");
 
     /* `seen` is a set with an arbitrary value. map_put() returns the previous one for a
      * duplicate. */
     for (size_t i = 0; ok && i < route->group_by_labels_count; i++)
         if (map_put(&seen, labels[i], labels))
-            ok = err_set(err, ERR_INVALID, "duplicated label %s in group_by",
-                         bind_quote(labels[i]).text);
+            ok = err_set_key(err, "group_by", "duplicated label %s in group_by",
+                             bind_quote(labels[i]).text);
 
     map_deinit(&seen);
     route->group_by_labels = labels;
@@ -121,8 +121,8 @@ static bool check_labels(struct binding *b, struct route_config *route, struct e
     struct label *v = arena_alloc_array(b->arena, route->labels_map.n, sizeof *v);
     for (size_t i = 0; i < route->labels_map.n; i++) {
         if (!config_label_name_ok(b, route->labels_map.v[i].key))
-            return err_set(err, ERR_INVALID, "invalid label name %s in route labels",
-                           bind_quote(route->labels_map.v[i].key).text);
+            return err_set_key(err, "labels", "invalid label name %s in route labels",
+                               bind_quote(route->labels_map.v[i].key).text);
         v[i] = (struct label){ route->labels_map.v[i].key, route->labels_map.v[i].value };
     }
     route->labels = (struct labels){ v, route->labels_map.n };
@@ -132,17 +132,18 @@ static bool check_labels(struct binding *b, struct route_config *route, struct e
 static bool route_check(struct binding *b, void *object, struct err *err)
 {
     struct route_config *route = object;
-    if (!match_map_check(b, &route->match, err) || !check_group_by(b, route, err) ||
-        !check_labels(b, route, err))
+    if (!match_map_check(b, &route->match, err))
+        return err_add_key(err, "match");
+    if (!check_group_by(b, route, err) || !check_labels(b, route, err))
         return false;
 
     if (route->group_interval.set && route->group_interval.v == 0)
-        return err_set(err, ERR_INVALID, "group_interval cannot be zero");
+        return err_set_key(err, "group_interval", "group_interval cannot be zero");
     if (route->repeat_interval.set && route->repeat_interval.v == 0)
-        return err_set(err, ERR_INVALID, "repeat_interval cannot be zero");
+        return err_set_key(err, "repeat_interval", "repeat_interval cannot be zero");
     for (size_t i = 0; i < route->routes_count; i++)
         if (route->routes[i].is_null)
-            return err_set(err, ERR_INVALID, "empty or null route in routes");
+            return err_set_key(err, "routes", "empty or null route in routes");
 
     const struct matchers *lists[] = { &route->match.matchers, &route->match_re.matchers,
                                        &route->matchers };
@@ -167,28 +168,38 @@ const struct route_config *route_config_steps(const struct route_config *route,
 bool route_config_check_escalation(const struct route_config *route, route_name_known *known,
                                    const void *arg, struct err *err)
 {
-    if (route->escalation_count > ESCALATION_STEPS_MAX)
-        return err_set_at(err, ERR_INVALID, route->line, /*column=*/0,
-                          "escalation has more than %d steps", ESCALATION_STEPS_MAX);
+    if (route->escalation_count > ESCALATION_STEPS_MAX) {
+        err_set_at(err, ERR_INVALID, route->line, /*column=*/0, "escalation has more than %d steps",
+                   ESCALATION_STEPS_MAX);
+        return err_add_key(err, "escalation");
+    }
 
     for (size_t i = 0; i < route->escalation_count; i++) {
         const struct delayed_receiver *step = &route->escalation[i];
         const uint32_t line = step->line ? step->line : route->line;
-        if (step->receiver.n == 0)
-            return err_set_at(err, ERR_INVALID, line, /*column=*/0,
-                              "missing receiver in escalation step %zu", i + 1);
-        if (!known(arg, step->receiver))
-            return err_set_at(err, ERR_INVALID, line, /*column=*/0,
-                              "undefined receiver %s used in escalation step %zu",
-                              bind_quote(step->receiver).text, i + 1);
-        if (step->after_ms <= 0)
-            return err_set_at(err, ERR_INVALID, line, /*column=*/0,
-                              "escalation step %zu needs a positive duration in after", i + 1);
-        if (i > 0 && step->after_ms <= step[-1].after_ms)
-            return err_set_at(err, ERR_INVALID, line, /*column=*/0,
-                              "escalation steps are out of order: after must be longer in step %zu "
-                              "than in step %zu",
-                              i + 1, i);
+        if (step->receiver.n == 0) {
+            err_set_at(err, ERR_INVALID, line, /*column=*/0,
+                       "missing receiver in escalation step %zu", i + 1);
+            return err_add_key(err, "receiver");
+        }
+        if (!known(arg, step->receiver)) {
+            err_set_at(err, ERR_INVALID, line, /*column=*/0,
+                       "undefined receiver %s used in escalation step %zu",
+                       bind_quote(step->receiver).text, i + 1);
+            return err_add_key(err, "receiver");
+        }
+        if (step->after_ms <= 0) {
+            err_set_at(err, ERR_INVALID, line, /*column=*/0,
+                       "escalation step %zu needs a positive duration in after", i + 1);
+            return err_add_key(err, "after");
+        }
+        if (i > 0 && step->after_ms <= step[-1].after_ms) {
+            err_set_at(err, ERR_INVALID, line, /*column=*/0,
+                       "escalation steps are out of order: after must be longer in step %zu "
+                       "than in step %zu",
+                       i + 1, i);
+            return err_add_key(err, "after");
+        }
     }
     return true;
 }

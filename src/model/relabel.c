@@ -41,7 +41,7 @@ bool relabel_action_parse(struct str text, enum relabel_action *action, struct e
             *action = (enum relabel_action)i;
             return true;
         }
-    return err_set(err, ERR_INVALID, "unknown relabel action %s", go_quoted(text).text);
+    return err_set_key(err, "action", "unknown relabel action %s", go_quoted(text).text);
 }
 
 /* Preparing */
@@ -105,19 +105,19 @@ static bool check_names(const struct relabel_rule *rule, struct err *err)
         bool template = rule->action == RELABEL_REPLACE && has_variable(rule->target_label);
         if (!(template ? template_is_valid(rule, rule->target_label)
                        : name_is_valid(rule, rule->target_label)))
-            return err_set(err, ERR_INVALID, "%s is invalid 'target_label' for %s action",
-                           go_quoted(rule->target_label).text, action.p);
+            return err_set_key(err, "target_label", "%s is invalid 'target_label' for %s action",
+                               go_quoted(rule->target_label).text, action.p);
     }
 
     bool no_replacement = needs_target(rule->action) && rule->action != RELABEL_REPLACE &&
                           rule->action != RELABEL_HASHMOD;
     if (no_replacement && !str_eq(rule->replacement, STR("$1")))
-        return err_set(err, ERR_INVALID, "'replacement' can not be set for %.*s action",
-                       STR_ARG(action));
+        return err_set_key(err, "replacement", "'replacement' can not be set for %.*s action",
+                           STR_ARG(action));
 
     if (rule->action == RELABEL_LABELMAP && !template_is_valid(rule, rule->replacement))
-        return err_set(err, ERR_INVALID, "%s is invalid 'replacement' for %s action",
-                       go_quoted(rule->replacement).text, action.p);
+        return err_set_key(err, "replacement", "%s is invalid 'replacement' for %s action",
+                           go_quoted(rule->replacement).text, action.p);
     return true;
 }
 
@@ -126,12 +126,12 @@ static bool check_rule(const struct relabel_rule *rule, struct err *err)
 {
     struct str action = action_texts[rule->action];
     if (rule->action == RELABEL_HASHMOD && rule->modulus == 0)
-        return err_set(err, ERR_INVALID,
-                       "relabel configuration for hashmod requires non-zero modulus");
+        return err_set_key(err, "modulus",
+                           "relabel configuration for hashmod requires non-zero modulus");
     if (needs_target(rule->action) && rule->target_label.n == 0)
-        return err_set(err, ERR_INVALID,
-                       "relabel configuration for %.*s action requires 'target_label' value",
-                       STR_ARG(action));
+        return err_set_key(err, "action",
+                           "relabel configuration for %.*s action requires 'target_label' value",
+                           STR_ARG(action));
 
     if (!check_names(rule, err))
         return false;
@@ -140,15 +140,15 @@ static bool check_rule(const struct relabel_rule *rule, struct err *err)
                         str_eq(rule->replacement, STR("$1"));
     if ((rule->action == RELABEL_KEEPEQUAL || rule->action == RELABEL_DROPEQUAL) &&
         (!has_defaults || rule->has_regex))
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "action",
             "%.*s action requires only 'source_labels' and `target_label`, and no other fields",
             STR_ARG(action));
 
     bool regex_only = has_defaults && rule->source_labels == NULL && rule->target_label.n == 0;
     if ((rule->action == RELABEL_LABELDROP || rule->action == RELABEL_LABELKEEP) && !regex_only)
-        return err_set(err, ERR_INVALID, "%.*s action requires only 'regex', and no other fields",
-                       STR_ARG(action));
+        return err_set_key(err, "action", "%.*s action requires only 'regex', and no other fields",
+                           STR_ARG(action));
     return true;
 }
 
@@ -168,7 +168,7 @@ bool relabel_rule_prepare(struct relabel_rule *rule, enum name_validation names,
         rule->action_text = STR("replace");
 
     if (rule->action_text.n == 0)
-        return err_set(err, ERR_INVALID, "relabel action cannot be empty");
+        return err_set_key(err, "action", "relabel action cannot be empty");
     if (!relabel_action_parse(rule->action_text, &rule->action, err))
         return false;
 

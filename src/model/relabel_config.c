@@ -109,7 +109,7 @@ static bool rule_check(struct binding *binding, void *object, struct err *err)
     rule->re = regex_compile(rule->regex_text, REGEX_ANCHORED | REGEX_DOTALL | REGEX_LARGE, err);
     if (rule->re)
         bind_cleanup_add(binding, release_regex, rule->re);
-    return rule->re != NULL;
+    return rule->re != NULL || err_add_key(err, "regex");
 }
 
 const struct bind_type relabel_rule_bind =

@@ -41,19 +41,23 @@ bool interval_parse_times(struct str start, struct str end, struct interval_rang
 {
     if (start.n == 0 || end.n == 0)
         return err_set(err, ERR_INVALID, "both start and end times must be provided");
-    if (!parse_minute(start, &range->begin, err) || !parse_minute(end, &range->end, err))
-        return false;
+    if (!parse_minute(start, &range->begin, err))
+        return err_add_key(err, "start_time");
+    if (!parse_minute(end, &range->end, err))
+        return err_add_key(err, "end_time");
     if (range->begin < range->end)
         return true;
 
     if (range->begin == range->end || range->begin == DAY_MINUTES)
-        return err_set(err, ERR_INVALID, TIMES_OUT_OF_ORDER);
+        return err_set_key(err, "start_time", TIMES_OUT_OF_ORDER);
     if (range->end == 0)
-        return err_set(err, ERR_INVALID, TIMES_OUT_OF_ORDER "; write the end of the day as 24:00");
-    return err_set(err, ERR_INVALID,
-                   TIMES_OUT_OF_ORDER "; to cross midnight, write two ranges: %.*s to 24:00, and "
-                                      "00:00 to %.*s on the next day",
-                   STR_ARG(start), STR_ARG(end));
+        return err_set_key(err, "start_time",
+                           TIMES_OUT_OF_ORDER "; write the end of the day as 24:00");
+    return err_set_key(err, "start_time",
+                       TIMES_OUT_OF_ORDER
+                       "; to cross midnight, write two ranges: %.*s to 24:00, and "
+                       "00:00 to %.*s on the next day",
+                       STR_ARG(start), STR_ARG(end));
 }
 
 /* Parses one end of a range. */

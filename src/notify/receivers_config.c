@@ -138,7 +138,7 @@ bool receiver_pair(struct str a, const char *a_name, struct str b, const char *b
     /* The status page of Alertmanager before 0.35 shows both settings if one was inherited. */
     if (a.n == 0 || b.n == 0 || str_eq(a, STR(BIND_SECRET_TEXT)))
         return true;
-    return err_set(err, ERR_INVALID, "at most one of %s & %s must be configured", a_name, b_name);
+    return err_set_key(err, a_name, "at most one of %s & %s must be configured", a_name, b_name);
 }
 
 #define PAIR(d, a, b) receiver_pair((d)->a, #a, (d)->b, #b, err)
@@ -153,9 +153,9 @@ static bool check_slack_defaults(const struct receiver_defaults *d, struct err *
 
     if (!token || !url || hidden || str_eq(d->slack_api_url, d->slack_app_url))
         return true;
-    return err_set(err, ERR_INVALID,
-                   "at most one of slack_app_token/slack_app_token_file & "
-                   "slack_api_url/slack_api_url_file must be configured");
+    return err_set_key(err, "slack_app_token",
+                       "at most one of slack_app_token/slack_app_token_file & "
+                       "slack_api_url/slack_api_url_file must be configured");
 }
 
 bool receiver_defaults_check(const struct receiver_defaults *d, struct err *err)

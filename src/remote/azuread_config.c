@@ -112,7 +112,7 @@ static bool azuread_check(struct binding *binding, void *object, struct err *err
         config->cloud = STR("AzurePublic");
     if (!str_eq(config->cloud, STR("AzurePublic")) &&
         !str_eq(config->cloud, STR("AzureGovernment")) && !str_eq(config->cloud, STR("AzureChina")))
-        return err_set(err, ERR_INVALID, "must provide a cloud in the Azure AD config");
+        return err_set_key(err, "cloud", "must provide a cloud in the Azure AD config");
 
     if (methods == 0)
         return err_set(err, ERR_INVALID,
@@ -125,7 +125,7 @@ static bool azuread_check(struct binding *binding, void *object, struct err *err
 
     return check_identity(config, err) &&
            (scope_is_valid(config->scope) ||
-            err_set(err, ERR_INVALID, "the provided scope contains invalid characters"));
+            err_set_key(err, "scope", "the provided scope contains invalid characters"));
 }
 
 const struct bind_type azuread_config_bind =

@@ -42,13 +42,13 @@ static bool check_headers(const struct str_map *headers, struct err *err)
     for (size_t i = 0; i < headers->n; i++) {
         struct str name = headers->v[i].key;
         if (str_eq_nocase(name, STR("authorization")))
-            return err_set(err, ERR_INVALID,
-                           "authorization header must be changed via the basic_auth, "
-                           "authorization, oauth2, sigv4, azuread "
-                           "or google_iam parameter");
+            return err_set_key(err, "headers",
+                               "authorization header must be changed via the basic_auth, "
+                               "authorization, oauth2, sigv4, azuread "
+                               "or google_iam parameter");
         if (remote_header_is_reserved(name))
-            return err_set(err, ERR_INVALID, "%.*s is a reserved header. It must not be changed",
-                           STR_ARG(name));
+            return err_set_key(err, "headers", "%.*s is a reserved header. It must not be changed",
+                               STR_ARG(name));
     }
     return true;
 }
@@ -132,20 +132,20 @@ static const struct bind write_fields[] = {
 static bool check_queue(const struct remote_queue_config *queue, struct err *err)
 {
     if (queue->max_shards <= 0)
-        return err_set(err, ERR_INVALID, "remote write queue max_shards must be positive");
+        return err_set_key(err, "queue_config", "remote write queue max_shards must be positive");
     if (queue->min_shards <= 0)
-        return err_set(err, ERR_INVALID, "remote write queue min_shards must be positive");
+        return err_set_key(err, "queue_config", "remote write queue min_shards must be positive");
     if (queue->min_shards > queue->max_shards)
-        return err_set(err, ERR_INVALID,
-                       "remote write queue min_shards must not be greater than max_shards");
+        return err_set_key(err, "queue_config",
+                           "remote write queue min_shards must not be greater than max_shards");
     if (queue->max_samples_per_send <= 0)
-        return err_set(err, ERR_INVALID,
-                       "remote write queue max_samples_per_send must be positive");
+        return err_set_key(err, "queue_config",
+                           "remote write queue max_samples_per_send must be positive");
     if (queue->capacity <= 0)
-        return err_set(err, ERR_INVALID, "remote write queue capacity must be positive");
+        return err_set_key(err, "queue_config", "remote write queue capacity must be positive");
     if (queue->max_backoff_ms < queue->min_backoff_ms)
-        return err_set(err, ERR_INVALID,
-                       "remote write queue max_backoff must not be less than min_backoff");
+        return err_set_key(err, "queue_config",
+                           "remote write queue max_backoff must not be less than min_backoff");
     return true;
 }
 
@@ -173,11 +173,12 @@ static bool check_single_auth_method(const struct remote_write_config *config, s
     }
 
     if (n > 1)
-        err_set(err, ERR_INVALID,
-                "at most one of basic_auth, authorization, oauth2, sigv4, azuread or google_iam "
-                "must be configured. "
-                "Currently configured: [%.*s]",
-                STR_ARG(buf_view(&given)));
+        err_set_key(
+            err, "basic_auth",
+            "at most one of basic_auth, authorization, oauth2, sigv4, azuread or google_iam "
+            "must be configured. "
+            "Currently configured: [%.*s]",
+            STR_ARG(buf_view(&given)));
     buf_deinit(&given);
     return n <= 1;
 }
@@ -186,7 +187,7 @@ static bool write_check(struct binding *binding, void *object, struct err *err)
 {
     struct remote_write_config *config = object;
     if (config->url.n == 0)
-        return err_set(err, ERR_INVALID, "url for remote_write is empty");
+        return err_set_key(err, "url", "url for remote_write is empty");
     if (!relabel_rules_check_null(config->relabel, config->relabel_count,
                                   "empty or null relabeling rule in remote write config", err) ||
         !check_headers(&config->headers, err))
@@ -194,10 +195,10 @@ static bool write_check(struct binding *binding, void *object, struct err *err)
 
     if (!str_eq(config->protobuf_message, STR(REMOTE_WRITE_V1)) &&
         !str_eq(config->protobuf_message, STR(REMOTE_WRITE_V2)))
-        return err_set(err, ERR_INVALID,
-                       "invalid protobuf_message value: unknown type for remote write protobuf "
-                       "message %.*s, supported: " REMOTE_WRITE_V1 ", " REMOTE_WRITE_V2,
-                       STR_ARG(config->protobuf_message));
+        return err_set_key(err, "protobuf_message",
+                           "invalid protobuf_message value: unknown type for remote write protobuf "
+                           "message %.*s, supported: " REMOTE_WRITE_V1 ", " REMOTE_WRITE_V2,
+                           STR_ARG(config->protobuf_message));
     return http_client_config_check(binding, &config->http, err) &&
            check_queue(&config->queue, err) && check_single_auth_method(config, err);
 }
@@ -212,8 +213,8 @@ const struct bind_type remote_write_config_bind =
 static bool register_name(struct map *names, struct str name, const char *what, struct err *err)
 {
     if (name.n && map_put(names, name, names))
-        return err_set(err, ERR_INVALID, "found multiple remote %s configs with job name %s", what,
-                       bind_quote(name).text);
+        return err_set_key(err, "name", "found multiple remote %s configs with job name %s", what,
+                           bind_quote(name).text);
     return true;
 }
 
@@ -264,9 +265,10 @@ static bool read_check(struct binding *binding, void *object, struct err *err)
 {
     struct remote_read_config *config = object;
     if (config->url.n == 0)
-        return err_set(err, ERR_INVALID, "url for remote_read is empty");
-    return config_label_set_check(&config->required_matchers, err) &&
-           check_headers(&config->headers, err) &&
+        return err_set_key(err, "url", "url for remote_read is empty");
+    if (!config_label_set_check(&config->required_matchers, err))
+        return err_add_key(err, "required_matchers");
+    return check_headers(&config->headers, err) &&
            http_client_config_check(binding, &config->http, err);
 }
 
@@ -362,20 +364,25 @@ static bool otlp_check(struct binding *binding, void *object, struct err *err)
     struct otlp_config *config = object;
     bool all = config->promote_all_resource_attributes;
     if (all && config->promote_resource_attributes.n)
-        return err_set(err, ERR_INVALID,
-                       "'promote_all_resource_attributes' and 'promote_resource_attributes' cannot "
-                       "be configured "
-                       "simultaneously");
+        return err_set_key(
+            err, "promote_all_resource_attributes",
+            "'promote_all_resource_attributes' and 'promote_resource_attributes' cannot "
+            "be configured "
+            "simultaneously");
     if (!all && config->ignore_resource_attributes.n)
-        return err_set(err, ERR_INVALID,
-                       "'ignore_resource_attributes' cannot be configured unless "
-                       "'promote_all_resource_attributes' is true");
+        return err_set_key(err, "ignore_resource_attributes",
+                           "'ignore_resource_attributes' cannot be configured unless "
+                           "'promote_all_resource_attributes' is true");
 
     struct str_list *names =
         all ? &config->ignore_resource_attributes : &config->promote_resource_attributes;
     *names = trim_names(binding->arena, *names);
-    return check_attribute_names(*names, all ? "ignored" : "promoted", err) ||
-           err_wrap(err, "invalid '%s_resource_attributes'", all ? "ignore" : "promote");
+    if (check_attribute_names(*names, all ? "ignored" : "promoted", err))
+        return true;
+
+    const char *key = all ? "ignore_resource_attributes" : "promote_resource_attributes";
+    err_wrap(err, "invalid '%s'", key);
+    return err_add_key(err, key);
 }
 
 const struct bind_type otlp_config_bind =
@@ -389,13 +396,13 @@ bool otlp_config_finish(struct otlp_config *config, enum name_validation names, 
     while (text.n && i < ARRAY_LEN(translations) && !str_eq(translations[i], text))
         i++;
     if (i == ARRAY_LEN(translations))
-        return err_set(err, ERR_INVALID, "unsupported OTLP translation strategy %s",
-                       bind_quote(text).text);
+        return err_set_key(err, "translation_strategy", "unsupported OTLP translation strategy %s",
+                           bind_quote(text).text);
 
     config->translation = (enum otlp_translation)i;
     if (names == NAMES_LEGACY && (i == OTLP_UTF8_WITH_SUFFIXES || i == OTLP_NO_TRANSLATION))
-        return err_set(err, ERR_INVALID,
-                       "OTLP translation strategy %s is not allowed when UTF8 is disabled",
-                       bind_quote(text).text);
+        return err_set_key(err, "translation_strategy",
+                           "OTLP translation strategy %s is not allowed when UTF8 is disabled",
+                           bind_quote(text).text);
     return true;
 }

@@ -133,6 +133,14 @@ static const struct yaml_node *find_value(const struct check *check, const char 
     return yaml_get(node, str_c(key));
 }
 
+/* Returns the line of the label or annotation `name` below `key`, for add_error(). */
+static uint32_t entry_line(const struct check *check, const char *key, struct str name)
+{
+    const bool is_recorded = check->binding.errors.count < BIND_ERRORS_MAX;
+    const struct yaml_node *entries = is_recorded ? find_value(check, key) : NULL;
+    return entries ? yaml_line_of_key(entries, name) : 0;
+}
+
 /* Records an error for a key of the current rule or group. If line is 0, it uses that of the key's
  * value, or their first line if the key is absent. */
 static void PRINTF_LIKE(4, 5)
@@ -158,7 +166,7 @@ static void PRINTF_LIKE(4, 5)
     const bool is_recorded = check->binding.errors.count < BIND_ERRORS_MAX;
     const struct yaml_node *value = line == 0 && is_recorded ? find_value(check, key) : NULL;
     if (value)
-        line = yaml_line_of_subject(value, buf_view(&text));
+        line = value->line;
     else if (line == 0)
         line = check->rule ? check->rule->line : check->group->line;
     bind_error_add(&check->binding, line, buf_view(&path), buf_view(&text));
@@ -177,10 +185,11 @@ static void check_labels(struct check *check, const struct str_map *labels)
     for (size_t i = 0; i < labels->n; i++) {
         const struct str_pair *label = &labels->v[i];
         if (!is_label_name(check, label->key) || str_eq(label->key, STR("__name__")))
-            add_error(check, /*line=*/0, "labels", "invalid label name: %.*s", STR_ARG(label->key));
+            add_error(check, entry_line(check, "labels", label->key), "labels",
+                      "invalid label name: %.*s", STR_ARG(label->key));
         if (!utf8_valid(label->value))
-            add_error(check, /*line=*/0, "labels", "invalid label value: %.*s",
-                      STR_ARG(label->value));
+            add_error(check, entry_line(check, "labels", label->key), "labels",
+                      "invalid label value: %.*s", STR_ARG(label->value));
     }
 }
 
@@ -245,7 +254,8 @@ static void check_templates(struct check *check, const struct str_map *texts, co
         if (!template_set_parse(set,
                                 arena_printf(arena, "__alert_%.*s", STR_ARG(check->rule->alert.s)),
                                 text, &err))
-            add_error(check, /*line=*/0, key, "%s: %s", bind_quote(texts->v[i].key).text, err.text);
+            add_error(check, entry_line(check, key, texts->v[i].key), key, "%s: %s",
+                      bind_quote(texts->v[i].key).text, err.text);
         template_set_release(set);
     }
 }
@@ -266,7 +276,8 @@ static void check_rule(struct check *check)
     check_labels(check, &rule->labels);
     for (size_t i = 0; i < rule->annotations.n; i++)
         if (!is_label_name(check, rule->annotations.v[i].key))
-            add_error(check, /*line=*/0, "annotations", "invalid annotation name: %.*s",
+            add_error(check, entry_line(check, "annotations", rule->annotations.v[i].key),
+                      "annotations", "invalid annotation name: %.*s",
                       STR_ARG(rule->annotations.v[i].key));
 
     if (rule->alert.s.n) {

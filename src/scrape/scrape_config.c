@@ -204,8 +204,8 @@ static bool finish_protocols(struct scrape_config *config, struct err *err)
     struct str_list protocols = config->settings.protocols;
     struct err why;
     if (!scrape_protocols_check(protocols, &why))
-        return err_set(err, ERR_INVALID, "%s for scrape config with job name %s", why.text,
-                       bind_quote(config->job_name).text);
+        return err_set_key(err, "scrape_protocols", "%s for scrape config with job name %s",
+                           why.text, bind_quote(config->job_name).text);
 
     /* The protocols fit into the array, because the check has ruled out duplicates. */
     config->protocols_count = 0;
@@ -220,19 +220,20 @@ static bool finish_protocols(struct scrape_config *config, struct err *err)
     if (fallback.n == 0 || find_protocol(fallback, &config->fallback_protocol))
         return true;
     unknown_protocol(fallback, err);
-    return err_wrap(err, "invalid fallback_scrape_protocol for scrape config with job name %s",
-                    bind_quote(config->job_name).text);
+    err_wrap(err, "invalid fallback_scrape_protocol for scrape config with job name %s",
+             bind_quote(config->job_name).text);
+    return err_add_key(err, "fallback_scrape_protocol");
 }
 
 /* ---- Names ---- */
 
 static bool unknown_escaping(const char *scope, struct str text, struct err *err)
 {
-    return err_set(err, ERR_INVALID,
-                   "unknown %s name escaping method specified, must be one of 'allow-utf-8', "
-                   "'underscores', 'dots', or "
-                   "'values', got %s",
-                   scope, bind_quote(text).text);
+    return err_set_key(err, "metric_name_escaping_scheme",
+                       "unknown %s name escaping method specified, must be one of 'allow-utf-8', "
+                       "'underscores', 'dots', or "
+                       "'values', got %s",
+                       scope, bind_quote(text).text);
 }
 
 static struct str escaping_of(struct str validation)
@@ -304,8 +305,8 @@ static bool inherit_times(struct scrape_config *config, const struct scrape_sett
     if (settings->interval_ms == 0)
         settings->interval_ms = global->interval_ms;
     if (settings->timeout_ms > settings->interval_ms)
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "scrape_timeout",
             "scrape timeout greater than scrape interval for scrape config with job name %s",
             bind_quote(config->job_name).text);
 

@@ -32,12 +32,14 @@ static struct matchers merge_forms(struct arena *arena, const struct match_map *
 static bool rule_check(struct binding *b, void *object, struct err *err)
 {
     struct inhibit_rule_config *r = object;
-    if (!match_map_check(b, &r->source_match, err) || !match_map_check(b, &r->target_match, err))
-        return false;
+    if (!match_map_check(b, &r->source_match, err))
+        return err_add_key(err, "source_match");
+    if (!match_map_check(b, &r->target_match, err))
+        return err_add_key(err, "target_match");
     for (size_t i = 0; i < r->equal.n; i++)
         if (!config_label_name_ok(b, r->equal.v[i]))
-            return err_set(err, ERR_INVALID, "invalid label name %s in equal list",
-                           bind_quote(r->equal.v[i]).text);
+            return err_set_key(err, "equal", "invalid label name %s in equal list",
+                               bind_quote(r->equal.v[i]).text);
 
     r->source = merge_forms(b->arena, &r->source_match, &r->source_match_re, &r->source_matchers);
     r->target = merge_forms(b->arena, &r->target_match, &r->target_match_re, &r->target_matchers);

@@ -738,6 +738,7 @@ static void unknown_key(struct binding *binding, const struct bind_type *type,
         bind_fail(binding, key, "unknown key; did you mean %.*s?", STR_ARG(spelling.best));
     else
         bind_fail(binding, key, "unknown key");
+    bind_error_set_cause(binding, ERR_CAUSE_UNKNOWN_KEY);
 }
 
 /* Tracks which fields were set, by the mapping itself and by each merge group. */
@@ -825,8 +826,8 @@ static enum bind_result validate(struct binding *binding, const struct bind_type
     if (binding->errors.total == errors_before && type->check &&
         !type->check(binding, object, &err)) {
         struct yaml_node position = { .line = err.line };
-        if (position.line == 0 && binding->errors.count < BIND_ERRORS_MAX)
-            position.line = yaml_line_of_subject(node, err_text(&err));
+        if (position.line == 0)
+            position.line = err.key ? yaml_line_of_key(node, str_c(err.key)) : node->line;
         bind_fail(binding, &position, "%s", err.text);
     }
     return result_since(binding, errors_before);

@@ -91,6 +91,7 @@ struct bind_error {
     uint32_t line;
     struct str key; /* The path from the root, as in "route.routes[2].group_wait". */
     struct str message;
+    enum err_cause cause; /* ERR_CAUSE_UNKNOWN_KEY or ERR_CAUSE_NONE. */
 
     /* All known parts, as "file:3: key: message". Without a file, it begins with "line 3: ". */
     struct str text;
@@ -221,7 +222,8 @@ struct bind_type {
     /* Sets defaults that cannot be written as YAML text. Runs before the fallbacks are applied. */
     void (*init)(void *object);
 
-    /* Validates the object after all keys were read without an error. */
+    /* Validates the object after all keys were read without an error. err->line or err->key says
+     * where an error is reported. Without them, that is the first line of the object. */
     bool (*check)(struct binding *b, void *object, struct err *err);
 
     /* Reads a short form of the object, such as a plain string, and sets *handled if it did. If it
@@ -381,6 +383,9 @@ enum bind_result bind_fail(struct binding *binding, const struct yaml_node *node
 
 /* Records an error that was found after decoding. line may be 0, and path may be empty. */
 void bind_error_add(struct binding *binding, uint32_t line, struct str path, struct str text);
+
+/* Sets the cause of the error that was recorded last. */
+void bind_error_set_cause(struct binding *binding, enum err_cause cause);
 
 /* Records the error of a failed yaml_parse(). */
 void bind_error_add_syntax(struct binding *binding, const struct err *syntax_error);

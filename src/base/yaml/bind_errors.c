@@ -45,6 +45,14 @@ void bind_error_add(struct binding *binding, uint32_t line, struct str path, str
     };
 }
 
+void bind_error_set_cause(struct binding *binding, enum err_cause cause)
+{
+    /* An error beyond the limit was only counted. */
+    struct bind_errors *errors = &binding->errors;
+    if (errors->count < BIND_ERRORS_MAX || errors->total == errors->count)
+        errors->v[errors->count - 1].cause = cause;
+}
+
 void bind_error_add_syntax(struct binding *binding, const struct err *syntax_error)
 {
     bind_error_add(binding, syntax_error->line, STR_EMPTY, err_without_position(syntax_error));

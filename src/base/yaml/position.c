@@ -1,58 +1,15 @@
-/* Relates error messages and extracted trees to the lines of their file. */
+/* Relates keys and extracted trees to the lines of their file. */
 #include "base/yaml/position.h"
 
 #include "base/utf8.h"
 
-/* ---- The subject of a message ---- */
-
-static bool is_word_byte(struct str text, size_t at)
+uint32_t yaml_line_of_key(const struct yaml_node *node, struct str key)
 {
-    return at < text.n && (ascii_is_alnum(text.p[at]) || text.p[at] == '_');
+    for (size_t i = 0; node->kind == YAML_MAPPING && i < node->n; i++)
+        if (str_eq(node->pairs[i].key->text, key))
+            return node->pairs[i].key->line;
+    return node->line;
 }
-
-/* Returns the offset at which the message has the key as a whole word, or STR_NPOS. */
-static size_t find_key(struct str message, struct str key)
-{
-    for (size_t at = 0; key.n > 0 && at + key.n <= message.n; at++) {
-        if ((at > 0 && is_word_byte(message, at - 1)) || is_word_byte(message, at + key.n))
-            continue;
-        const char *word = message.p + at;
-        size_t equal = 0;
-        while (equal < key.n &&
-               (word[equal] == key.p[equal] || (word[equal] == ' ' && key.p[equal] == '_')))
-            equal++;
-        if (equal == key.n)
-            return at;
-    }
-    return STR_NPOS;
-}
-
-static bool quotes(struct str message, const struct yaml_node *node)
-{
-    return node->text.n > 0 && str_contains(message, str_c(go_quoted(node->text).text));
-}
-
-uint32_t yaml_line_of_subject(const struct yaml_node *node, struct str message)
-{
-    uint32_t line = node->line;
-    size_t earliest = STR_NPOS;
-    for (size_t i = 0; node->kind == YAML_MAPPING && i < node->n; i++) {
-        const struct yaml_node *key = node->pairs[i].key, *value = node->pairs[i].value;
-        const size_t at = find_key(message, key->text);
-        bool is_quoted = quotes(message, value);
-        for (size_t k = 0; k < value->n && !is_quoted; k++)
-            is_quoted = quotes(message,
-                               value->kind == YAML_MAPPING ? value->pairs[k].key : value->items[k]);
-
-        if (at < earliest || (earliest == STR_NPOS && is_quoted)) {
-            earliest = at;
-            line = key->line;
-        }
-    }
-    return line;
-}
-
-/* ---- Writing ---- */
 
 static void advance(struct buf *out, uint32_t *line, const struct yaml_node *node)
 {

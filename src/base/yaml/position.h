@@ -6,10 +6,8 @@
 #include "base/buf.h"
 #include "base/yaml/doc.h"
 
-/* Returns the line of the member of a mapping that an error message is about. That is the first key
- * that the message names, with underscores or spaces, or else one whose value it quotes. Otherwise,
- * returns the line of the node itself. */
-uint32_t yaml_line_of_subject(const struct yaml_node *node, struct str message);
+/* Returns the line of a key of a mapping, or that of the node itself if it has no such key. */
+uint32_t yaml_line_of_key(const struct yaml_node *node, struct str key);
 
 /* Appends a tree as a document in flow style that parses to the same values. Each node stays at its
  * line, except for one that an alias refers to or whose line is 0. The output is cut off soon after

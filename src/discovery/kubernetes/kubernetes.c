@@ -113,8 +113,8 @@ static bool check_selector_role(const struct role *role, struct str selector, st
     while (str_split(&rest, ',', &one))
         if (str_eq(str_trim(one), selector))
             return true;
-    return err_set(err, ERR_INVALID, "%s role supports only %s selectors", role->name,
-                   role->selectors);
+    return err_set_key(err, "selectors", "%s role supports only %s selectors", role->name,
+                       role->selectors);
 }
 
 static bool check_selectors(const struct kubernetes_config *config, struct err *err)
@@ -123,8 +123,8 @@ static bool check_selectors(const struct kubernetes_config *config, struct err *
         const struct kubernetes_selector *s = &config->selectors[i];
         for (size_t k = 0; k < i; k++)
             if (str_eq(config->selectors[k].role, s->role))
-                return err_set(err, ERR_INVALID, "duplicated selector role: %.*s",
-                               STR_ARG(s->role));
+                return err_set_key(err, "selectors", "duplicated selector role: %.*s",
+                                   STR_ARG(s->role));
         if (!check_selector_role(role_of(config->role), s->role, err) ||
             !k8s_field_selector_check(s->field, err) || !k8s_label_selector_check(s->label, err))
             return false;
@@ -149,30 +149,30 @@ static bool check(struct binding *binding, void *object, struct err *err)
 {
     const struct kubernetes_config *config = object;
     if (config->role.n == 0)
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "role",
             "role missing (one of: pod, service, endpoints, endpointslice, node, ingress)");
     if (!provider_check_http(binding, object, err))
         return false;
 
     bool custom = !http_is_default(&config->common.http);
     if (config->api_server.n && config->kubeconfig_file.n)
-        return err_set(err, ERR_INVALID,
-                       "cannot use 'kubeconfig_file' and 'api_server' simultaneously");
+        return err_set_key(err, "kubeconfig_file",
+                           "cannot use 'kubeconfig_file' and 'api_server' simultaneously");
     if (config->kubeconfig_file.n && custom)
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "kubeconfig_file",
             "cannot use a custom HTTP client configuration together with 'kubeconfig_file'");
     if (config->api_server.n == 0 && custom)
         return err_set(err, ERR_INVALID,
                        "to use custom HTTP client configuration please provide the 'api_server' "
                        "URL explicitly");
     if (config->api_server.n && config->namespaces.own_namespace)
-        return err_set(err, ERR_INVALID,
-                       "cannot use 'api_server' and 'namespaces.own_namespace' simultaneously");
+        return err_set_key(err, "api_server",
+                           "cannot use 'api_server' and 'namespaces.own_namespace' simultaneously");
     if (config->kubeconfig_file.n && config->namespaces.own_namespace)
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "kubeconfig_file",
             "cannot use 'kubeconfig_file' and 'namespaces.own_namespace' simultaneously");
 
     return check_selectors(config, err);

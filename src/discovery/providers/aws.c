@@ -45,7 +45,7 @@ static bool aws_check(struct binding *binding, void *object, struct err *err)
     (void)binding;
     config->common.refresh_ms = config->written_refresh_ms ? config->written_refresh_ms : 60000;
     config->common.port = config->written_port ? config->written_port : 80;
-    return config->role.n || err_set(err, ERR_INVALID, "unknown AWS SD role \"\"");
+    return config->role.n || err_set_key(err, "role", "unknown AWS SD role \"\"");
 }
 
 static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)

@@ -10,8 +10,9 @@ bool aws_check_clusters(struct binding *binding, void *object, struct err *err)
 {
     const struct aws_config *config = object;
     if (config->request_concurrency <= 0)
-        return err_set(err, ERR_INVALID, "request_concurrency must be positive, got %lld",
-                       (long long)config->request_concurrency);
+        return err_set_key(err, "request_concurrency",
+                           "request_concurrency must be positive, got %lld",
+                           (long long)config->request_concurrency);
     return provider_check_http(binding, object, err);
 }
 

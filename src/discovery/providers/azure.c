@@ -33,7 +33,7 @@ static const struct bind fields[] = {
 
 static bool require(struct str value, const char *name, struct err *err)
 {
-    return value.n || err_set(err, ERR_INVALID, "azure SD configuration requires a %s", name);
+    return value.n || err_set_key(err, name, "azure SD configuration requires a %s", name);
 }
 
 static bool check(struct binding *binding, void *object, struct err *err)
@@ -50,11 +50,11 @@ static bool check(struct binding *binding, void *object, struct err *err)
     if (!oauth && !str_eq(config->authentication_method, STR("ManagedIdentity")) &&
         !str_eq(config->authentication_method, STR("SDK")) &&
         !str_eq(config->authentication_method, STR("WorkloadIdentity")))
-        return err_set(err, ERR_INVALID,
-                       "unknown authentication_type %s. Supported types are \"OAuth\", "
-                       "\"ManagedIdentity\", \"SDK\" or "
-                       "\"WorkloadIdentity\"",
-                       bind_quote(config->authentication_method).text);
+        return err_set_key(err, "authentication_method",
+                           "unknown authentication_type %s. Supported types are \"OAuth\", "
+                           "\"ManagedIdentity\", \"SDK\" or "
+                           "\"WorkloadIdentity\"",
+                           bind_quote(config->authentication_method).text);
     return provider_check_http(binding, object, err);
 }
 

@@ -60,7 +60,7 @@ static bool check(struct binding *binding, void *object, struct err *err)
     struct consul_config *config = object;
     struct http_client_config *http = &config->common.http;
     if (str_trim(config->server).n == 0)
-        return err_set(err, ERR_INVALID, "consul SD configuration requires a server address");
+        return err_set_key(err, "server", "consul SD configuration requires a server address");
 
     if (config->username.n || config->password.n) {
         if (!http->basic_auth) {
@@ -72,14 +72,15 @@ static bool check(struct binding *binding, void *object, struct err *err)
         /* The printed configuration contains both forms, so equal values are accepted. */
         if (!str_eq(http->basic_auth->username, config->username) ||
             !str_eq(http->basic_auth->password, config->password))
-            return err_set(err, ERR_INVALID,
-                           "at most one of consul SD configuration username and password and basic "
-                           "auth can be configured");
+            return err_set_key(
+                err, "username",
+                "at most one of consul SD configuration username and password and basic "
+                "auth can be configured");
     }
 
     if (config->token.n && (http->authorization || http->oauth2))
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "token",
             "at most one of consul SD token, authorization, or oauth2 can be configured");
     return provider_check_http(binding, object, err);
 }

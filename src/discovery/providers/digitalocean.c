@@ -36,7 +36,7 @@ static bool check(struct binding *binding, void *object, struct err *err)
 {
     const struct digitalocean_config *config = object;
     if (config->role.n == 0)
-        return err_set(err, ERR_INVALID, "role missing (one of: droplets, databases)");
+        return err_set_key(err, "role", "role missing (one of: droplets, databases)");
     return provider_check_http(binding, object, err);
 }
 

@@ -36,13 +36,14 @@ static bool check(struct binding *binding, void *object, struct err *err)
     const struct dns_config *config = object;
     (void)binding;
     if (config->names.n == 0)
-        return err_set(err, ERR_INVALID, "DNS-SD config must contain at least one SRV record name");
+        return err_set_key(err, "names", "DNS-SD config must contain at least one SRV record name");
     for (size_t i = 0; i < ARRAY_LEN(types); i++)
         if (str_eq_nocase(config->type, str_c(types[i].name)))
             return types[i].type == DNS_SRV || config->common.port != 0 ||
-                   err_set(err, ERR_INVALID,
-                           "a port is required in DNS-SD configs for all record types except SRV");
-    return err_set(err, ERR_INVALID, "invalid DNS-SD records type %.*s", STR_ARG(config->type));
+                   err_set_key(
+                       err, "port",
+                       "a port is required in DNS-SD configs for all record types except SRV");
+    return err_set_key(err, "type", "invalid DNS-SD records type %.*s", STR_ARG(config->type));
 }
 
 static enum dns_type type_of(const struct dns_config *config)

@@ -37,7 +37,7 @@ bool docker_check_host(struct binding *binding, const struct docker_config *conf
 {
     struct http_url u;
     if (config->host.n == 0)
-        return err_set(err, ERR_INVALID, "host missing");
+        return err_set_key(err, "host", "host missing");
     return provider_parse_url(binding, config->host, &u, err);
 }
 

@@ -21,11 +21,11 @@ static bool check(struct binding *binding, void *object, struct err *err)
     if (!docker_check_host(binding, config, err))
         return false;
     if (config->role.n == 0)
-        return err_set(err, ERR_INVALID, "role missing (one of: tasks, services, nodes)");
+        return err_set_key(err, "role", "role missing (one of: tasks, services, nodes)");
     if (!str_eq(config->role, STR("services")) && !str_eq(config->role, STR("nodes")) &&
         !str_eq(config->role, STR("tasks")))
-        return err_set(err, ERR_INVALID, "invalid role %.*s, expected tasks, services, or nodes",
-                       STR_ARG(config->role));
+        return err_set_key(err, "role", "invalid role %.*s, expected tasks, services, or nodes",
+                           STR_ARG(config->role));
     return provider_check_http(binding, object, err);
 }
 

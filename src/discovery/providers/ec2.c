@@ -17,7 +17,8 @@ static bool check(struct binding *binding, void *object, struct err *err)
     const struct aws_config *config = object;
     for (size_t i = 0; i < config->filters_count; i++)
         if (config->filters[i].values.n == 0)
-            return err_set(err, ERR_INVALID, "EC2 SD configuration filter values cannot be empty");
+            return err_set_key(err, "filters",
+                               "EC2 SD configuration filter values cannot be empty");
     return provider_check_http(binding, object, err);
 }
 

@@ -19,11 +19,11 @@ static bool check(struct binding *binding, void *object, struct err *err)
     const struct eureka_config *config = object;
     struct http_url u;
     if (config->server.n == 0)
-        return err_set(err, ERR_INVALID, "eureka_sd: empty or null eureka server");
+        return err_set_key(err, "server", "eureka_sd: empty or null eureka server");
     if (!provider_parse_url(binding, config->server, &u, err))
         return false;
     if (u.scheme.n == 0 || u.host.n == 0)
-        return err_set(err, ERR_INVALID, "eureka_sd: invalid eureka server URL");
+        return err_set_key(err, "server", "eureka_sd: invalid eureka server URL");
     return provider_check_http(binding, object, err);
 }
 

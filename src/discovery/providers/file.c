@@ -50,12 +50,12 @@ static bool check(struct binding *binding, void *object, struct err *err)
     const struct file_config *config = object;
     (void)binding;
     if (config->files.n == 0)
-        return err_set(err, ERR_INVALID,
-                       "file service discovery config must contain at least one path name");
+        return err_set_key(err, "files",
+                           "file service discovery config must contain at least one path name");
     for (size_t i = 0; i < config->files.n; i++)
         if (!name_is_valid(config->files.v[i]))
-            return err_set(err, ERR_INVALID, "path name %s is not valid for file discovery",
-                           bind_quote(config->files.v[i]).text);
+            return err_set_key(err, "files", "path name %s is not valid for file discovery",
+                               bind_quote(config->files.v[i]).text);
     return true;
 }
 

@@ -28,12 +28,13 @@ static bool check(struct binding *binding, void *object, struct err *err)
     const struct kuma_config *config = object;
     struct http_url u;
     if (config->server.n == 0)
-        return err_set(err, ERR_INVALID, "kuma SD server must not be empty: ");
+        return err_set_key(err, "server", "kuma SD server must not be empty: ");
     if (!provider_parse_url(binding, config->server, &u, err))
         return false;
     if (u.scheme.n == 0 || u.host.n == 0)
-        return err_set(err, ERR_INVALID, "kuma SD server must not be empty and have a scheme: %.*s",
-                       STR_ARG(config->server));
+        return err_set_key(err, "server",
+                           "kuma SD server must not be empty and have a scheme: %.*s",
+                           STR_ARG(config->server));
     return provider_check_http(binding, object, err);
 }
 

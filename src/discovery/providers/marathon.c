@@ -28,24 +28,25 @@ static bool check(struct binding *binding, void *object, struct err *err)
     if (config->servers.n == 0)
         return err_set(err, ERR_INVALID, "marathon_sd: must contain at least one Marathon server");
     if (config->auth_token.n && config->auth_token_file.n)
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "auth_token",
             "marathon_sd: at most one of auth_token & auth_token_file must be configured");
 
     if (config->auth_token.n || config->auth_token_file.n) {
         if (http->basic_auth)
-            return err_set(err, ERR_INVALID,
-                           "marathon_sd: at most one of basic_auth, auth_token & auth_token_file "
-                           "must be configured");
+            return err_set_key(
+                err, "basic_auth",
+                "marathon_sd: at most one of basic_auth, auth_token & auth_token_file "
+                "must be configured");
         if (http->bearer_token.n || http->bearer_token_file.n)
-            return err_set(
-                err, ERR_INVALID,
+            return err_set_key(
+                err, "bearer_token",
                 "marathon_sd: at most one of bearer_token, bearer_token_file, auth_token & "
                 "auth_token_file must be configured");
         if (http->authorization)
-            return err_set(err, ERR_INVALID,
-                           "marathon_sd: at most one of auth_token, auth_token_file & "
-                           "authorization must be configured");
+            return err_set_key(err, "auth_token",
+                               "marathon_sd: at most one of auth_token, auth_token_file & "
+                               "authorization must be configured");
     }
 
     return provider_check_http(binding, object, err);

@@ -29,7 +29,7 @@ static bool check(struct binding *binding, void *object, struct err *err)
 {
     const struct nomad_config *config = object;
     if (str_trim(config->server).n == 0)
-        return err_set(err, ERR_INVALID, "nomad SD configuration requires a server address");
+        return err_set_key(err, "server", "nomad SD configuration requires a server address");
     return provider_check_http(binding, object, err);
 }
 

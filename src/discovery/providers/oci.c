@@ -35,7 +35,7 @@ static const struct bind fields[] = {
 
 static bool require(struct str value, const char *name, struct err *err)
 {
-    return value.n || err_set(err, ERR_INVALID, "oci_sd: api_key auth requires %s", name);
+    return value.n || err_set_key(err, name, "oci_sd: api_key auth requires %s", name);
 }
 
 static bool check_auth(const struct oci_config *config, struct err *err)
@@ -43,14 +43,14 @@ static bool check_auth(const struct oci_config *config, struct err *err)
     bool any = config->tenancy.n || config->user.n || config->fingerprint.n || config->key_file.n ||
                config->key_passphrase.n || config->key_passphrase_file.n;
     if (str_eq(config->auth, STR("instance_principal")))
-        return !any || err_set(err, ERR_INVALID,
-                               "oci_sd: instance_principal auth must not have tenancy, user, "
-                               "fingerprint, key_file, "
-                               "key_passphrase, or key_passphrase_file set");
+        return !any || err_set_key(err, "auth",
+                                   "oci_sd: instance_principal auth must not have tenancy, user, "
+                                   "fingerprint, key_file, "
+                                   "key_passphrase, or key_passphrase_file set");
 
     if (!str_eq(config->auth, STR("api_key")))
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "auth",
             "oci_sd: unknown auth method %s, expected \"api_key\" or \"instance_principal\"",
             bind_quote(config->auth).text);
 
@@ -59,8 +59,8 @@ static bool check_auth(const struct oci_config *config, struct err *err)
         !require(config->key_file, "key_file", err))
         return false;
     return !config->key_passphrase.n || !config->key_passphrase_file.n ||
-           err_set(
-               err, ERR_INVALID,
+           err_set_key(
+               err, "key_passphrase",
                "oci_sd: at most one of key_passphrase and key_passphrase_file must be configured");
 }
 
@@ -68,14 +68,16 @@ static bool check(struct binding *binding, void *object, struct err *err)
 {
     const struct oci_config *config = object;
     if (config->region.n == 0)
-        return err_set(err, ERR_INVALID, "oci_sd: region is required");
+        return err_set_key(err, "region", "oci_sd: region is required");
     if (!check_auth(config, err))
         return false;
     for (size_t i = 0; i < config->compartments.n; i++)
         if (config->compartments.v[i].n == 0)
-            return err_set(err, ERR_INVALID, "oci_sd: compartments[%zu] must not be empty", i);
+            return err_set_key(err, "compartments", "oci_sd: compartments[%zu] must not be empty",
+                               i);
     if (config->common.refresh_ms <= 0)
-        return err_set(err, ERR_INVALID, "oci_sd: refresh_interval must be positive, got 0s");
+        return err_set_key(err, "refresh_interval",
+                           "oci_sd: refresh_interval must be positive, got 0s");
     return provider_check_http(binding, object, err);
 }
 

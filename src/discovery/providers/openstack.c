@@ -68,14 +68,14 @@ static bool check(struct binding *binding, void *object, struct err *err)
     if (!str_eq(config->availability, STR("public")) &&
         !str_eq(config->availability, STR("internal")) &&
         !str_eq(config->availability, STR("admin")))
-        return err_set(err, ERR_INVALID,
-                       "unknown availability %.*s, must be one of admin, internal or public",
-                       STR_ARG(config->availability));
+        return err_set_key(err, "availability",
+                           "unknown availability %.*s, must be one of admin, internal or public",
+                           STR_ARG(config->availability));
     if (config->role.n == 0)
-        return err_set(err, ERR_INVALID,
-                       "role missing (one of: instance, hypervisor, loadbalancer)");
+        return err_set_key(err, "role",
+                           "role missing (one of: instance, hypervisor, loadbalancer)");
     return config->region.n ||
-           err_set(err, ERR_INVALID, "openstack SD configuration requires a region");
+           err_set_key(err, "region", "openstack SD configuration requires a region");
 }
 
 /* ---- Authentication with Keystone v3 ---- */

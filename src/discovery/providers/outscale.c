@@ -25,14 +25,14 @@ static bool check(struct binding *binding, void *object, struct err *err)
 {
     struct outscale_config *config = object;
     if (config->region.n == 0)
-        return err_set(err, ERR_INVALID, "outscale SD configuration requires a region");
+        return err_set_key(err, "region", "outscale SD configuration requires a region");
     if (config->access_key.n == 0)
-        return err_set(err, ERR_INVALID, "outscale SD configuration requires access_key");
+        return err_set_key(err, "access_key", "outscale SD configuration requires access_key");
     if (config->secret_key.n == 0 && config->secret_key_file.n == 0)
         return err_set(err, ERR_INVALID, "one of secret_key & secret_key_file must be configured");
     if (config->secret_key.n && config->secret_key_file.n)
-        return err_set(err, ERR_INVALID,
-                       "at most one of secret_key & secret_key_file must be configured");
+        return err_set_key(err, "secret_key",
+                           "at most one of secret_key & secret_key_file must be configured");
 
     if (config->endpoint.n == 0)
         config->endpoint = arena_printf(binding->arena, "https://api.%.*s.outscale.com/api/v1",

@@ -40,7 +40,7 @@ static bool check(struct binding *binding, void *object, struct err *err)
         return false;
     return str_eq(config->service, STR("dedicated_server")) ||
            str_eq(config->service, STR("vps")) ||
-           err_set(err, ERR_INVALID, "unknown service: %.*s", STR_ARG(config->service));
+           err_set_key(err, "service", "unknown service: %.*s", STR_ARG(config->service));
 }
 
 /* ---- Signed requests ---- */

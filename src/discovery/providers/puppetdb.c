@@ -25,7 +25,7 @@ static bool check(struct binding *binding, void *object, struct err *err)
     if (!provider_check_url(binding, config->url, err))
         return false;
     if (config->query.n == 0)
-        return err_set(err, ERR_INVALID, "query missing");
+        return err_set_key(err, "query", "query missing");
     return provider_check_http(binding, object, err);
 }
 

@@ -45,16 +45,16 @@ static bool check(struct binding *binding, void *object, struct err *err)
 {
     const struct scaleway_config *config = object;
     if (config->role.n == 0)
-        return err_set(err, ERR_INVALID, "role missing (one of: instance, baremetal)");
+        return err_set_key(err, "role", "role missing (one of: instance, baremetal)");
     if (config->project_id.n == 0)
-        return err_set(err, ERR_INVALID, "project_id is mandatory");
+        return err_set_key(err, "project_id", "project_id is mandatory");
     if (config->secret_key.n == 0 && config->secret_key_file.n == 0)
         return err_set(err, ERR_INVALID, "one of secret_key & secret_key_file must be configured");
     if (config->secret_key.n && config->secret_key_file.n)
-        return err_set(err, ERR_INVALID,
-                       "at most one of secret_key & secret_key_file must be configured");
+        return err_set_key(err, "secret_key",
+                           "at most one of secret_key & secret_key_file must be configured");
     if (config->access_key.n == 0)
-        return err_set(err, ERR_INVALID, "access_key is mandatory");
+        return err_set_key(err, "access_key", "access_key is mandatory");
     return provider_check_http(binding, object, err);
 }
 

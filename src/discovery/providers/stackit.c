@@ -36,8 +36,10 @@ static bool check(struct binding *binding, void *object, struct err *err)
     struct http_url u;
     if (config->endpoint.n == 0 && config->region.n == 0)
         return err_set(err, ERR_INVALID, "stackit_sd: endpoint and region missing");
-    if (!provider_parse_url(binding, config->endpoint, &u, err))
-        return err_wrap(err, "stackit_sd: invalid endpoint %s", bind_quote(config->endpoint).text);
+    if (!provider_parse_url(binding, config->endpoint, &u, err)) {
+        err_wrap(err, "stackit_sd: invalid endpoint %s", bind_quote(config->endpoint).text);
+        return err_add_key(err, "endpoint");
+    }
     if (config->credentials_file_path.n && !config->service_account_key.n &&
         !config->service_account_key_path.n)
         notice_add(binding->notices, NOTICE_INACTIVE, config->common.line, /*fields=*/NULL,

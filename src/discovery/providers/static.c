@@ -17,7 +17,7 @@ static bool check(struct binding *binding, void *object, struct err *err)
     for (size_t i = 0; i < m->n; i++)
         v[i] = (struct label){ m->v[i].key, m->v[i].value };
     config->labels = labels_normalize(v, m->n);
-    return config_label_set_check(m, err);
+    return config_label_set_check(m, err) || err_add_key(err, "labels");
 }
 
 const struct bind_type static_config_bind =

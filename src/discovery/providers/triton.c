@@ -36,15 +36,15 @@ static bool check(struct binding *binding, void *object, struct err *err)
     const struct triton_config *config = object;
     (void)binding;
     if (!str_eq(config->role, STR("container")) && !str_eq(config->role, STR("cn")))
-        return err_set(err, ERR_INVALID,
-                       "triton SD configuration requires role to be 'container' or 'cn'");
+        return err_set_key(err, "role",
+                           "triton SD configuration requires role to be 'container' or 'cn'");
     if (!require(config->account, "an account", err) ||
         !require(config->dns_suffix, "a dns_suffix", err) ||
         !require(config->endpoint, "an endpoint", err))
         return false;
     return config->common.refresh_ms > 0 ||
-           err_set(err, ERR_INVALID,
-                   "triton SD configuration requires RefreshInterval to be a positive integer");
+           err_set_key(err, "refresh_interval",
+                       "triton SD configuration requires RefreshInterval to be a positive integer");
 }
 
 #define META "__meta_triton_"

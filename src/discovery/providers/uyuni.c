@@ -27,13 +27,15 @@ static bool check(struct binding *binding, void *object, struct err *err)
     const struct uyuni_config *config = object;
     struct http_url u;
     if (config->server.n == 0)
-        return err_set(err, ERR_INVALID, "Uyuni SD configuration requires server host");
-    if (!provider_parse_url(binding, config->server, &u, err))
-        return err_wrap(err, "Uyuni Server URL is not valid");
+        return err_set_key(err, "server", "Uyuni SD configuration requires server host");
+    if (!provider_parse_url(binding, config->server, &u, err)) {
+        err_wrap(err, "Uyuni Server URL is not valid");
+        return err_add_key(err, "server");
+    }
     if (config->username.n == 0)
-        return err_set(err, ERR_INVALID, "Uyuni SD configuration requires a username");
+        return err_set_key(err, "username", "Uyuni SD configuration requires a username");
     if (config->password.n == 0)
-        return err_set(err, ERR_INVALID, "Uyuni SD configuration requires a password");
+        return err_set_key(err, "password", "Uyuni SD configuration requires a password");
     return provider_check_http(binding, object, err);
 }
 

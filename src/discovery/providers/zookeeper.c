@@ -40,8 +40,8 @@ static bool check_as(const char *kind, const struct zookeeper_config *config, st
         return err_set(err, ERR_INVALID, "%s SD config must contain at least one path", kind);
     for (size_t i = 0; i < config->paths.n; i++)
         if (!str_starts(config->paths.v[i], STR("/")))
-            return err_set(err, ERR_INVALID, "%s SD config paths must begin with '/': %.*s", kind,
-                           STR_ARG(config->paths.v[i]));
+            return err_set_key(err, "paths", "%s SD config paths must begin with '/': %.*s", kind,
+                               STR_ARG(config->paths.v[i]));
     return true;
 }
 

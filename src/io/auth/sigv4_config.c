@@ -35,21 +35,22 @@ static bool is_session_name(struct str name)
 
 static bool check_session(const struct sigv4_config *config, struct err *err)
 {
+    const char *key = config->session_name.n ? "session_name" : "tags";
     if (config->role_arn.n == 0 && (config->session_name.n || config->tags.n))
-        return err_set(err, ERR_INVALID, "%s can only be used with role_arn",
-                       config->session_name.n ? "session_name" : "tags");
+        return err_set_key(err, key, "%s can only be used with role_arn", key);
     if (config->session_name.n && !is_session_name(config->session_name))
-        return err_set(err, ERR_INVALID,
-                       "session_name must consist of %d to %d letters, digits or any of _+=,.@-",
-                       SESSION_NAME_MIN, SESSION_NAME_MAX);
+        return err_set_key(
+            err, "session_name",
+            "session_name must consist of %d to %d letters, digits or any of _+=,.@-",
+            SESSION_NAME_MIN, SESSION_NAME_MAX);
 
     for (size_t i = 0; i < config->tags.n; i++) {
         const struct str_pair tag = config->tags.v[i];
         if (tag.key.n == 0 || utf8_count(tag.key) > TAG_KEY_MAX ||
             utf8_count(tag.value) > TAG_VALUE_MAX)
-            return err_set(err, ERR_INVALID,
-                           "tag %s needs a key of 1 to %d characters and a value of at most %d",
-                           bind_quote(tag.key).text, TAG_KEY_MAX, TAG_VALUE_MAX);
+            return err_set_key(err, "tags",
+                               "tag %s needs a key of 1 to %d characters and a value of at most %d",
+                               bind_quote(tag.key).text, TAG_KEY_MAX, TAG_VALUE_MAX);
     }
     return true;
 }
@@ -63,7 +64,7 @@ static bool sigv4_check(struct binding *binding, void *object, struct err *err)
                        "must provide a AWS SigV4 Access key and Secret Key if credentials are "
                        "specified in the SigV4 config");
     if (config->external_id.n && config->role_arn.n == 0)
-        return err_set(err, ERR_INVALID, "external_id can only be used with role_arn");
+        return err_set_key(err, "external_id", "external_id can only be used with role_arn");
     return check_session(config, err);
 }
 

@@ -55,22 +55,22 @@ static bool tls_check(struct binding *binding, void *object, struct err *err)
     const struct http_tls_config *config = object;
     (void)binding;
     if (count_set(config->ca, config->ca_file, config->ca_ref) > 1)
-        return err_set(err, ERR_INVALID, "at most one of ca, ca_file & ca_ref must be configured");
+        return err_set_key(err, "ca", "at most one of ca, ca_file & ca_ref must be configured");
     if (count_set(config->cert, config->cert_file, config->cert_ref) > 1)
-        return err_set(err, ERR_INVALID,
-                       "at most one of cert, cert_file & cert_ref must be configured");
+        return err_set_key(err, "cert",
+                           "at most one of cert, cert_file & cert_ref must be configured");
     if (count_set(config->key, config->key_file, config->key_ref) > 1)
-        return err_set(err, ERR_INVALID, "at most one of key and key_file must be configured");
+        return err_set_key(err, "key", "at most one of key and key_file must be configured");
 
     bool has_cert = count_set(config->cert, config->cert_file, config->cert_ref) != 0,
          has_key = count_set(config->key, config->key_file, config->key_ref) != 0;
     if (has_cert && !has_key)
-        return err_set(err, ERR_INVALID,
-                       "exactly one of key or key_file must be configured when a client "
-                       "certificate is configured");
+        return err_set_key(err, "cert",
+                           "exactly one of key or key_file must be configured when a client "
+                           "certificate is configured");
     if (has_key && !has_cert)
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "key",
             "exactly one of cert or cert_file must be configured when a client key is configured");
     return true;
 }
@@ -124,18 +124,21 @@ static bool proxy_check(const struct http_proxy_config *proxy, struct err *err)
 {
     bool has_url = proxy->proxy_url.n != 0;
     if (proxy->proxy_connect_header.n && !proxy->proxy_from_environment && !has_url)
-        return err_set(err, ERR_INVALID,
-                       "if proxy_connect_header is configured, proxy_url or proxy_from_environment "
-                       "must also be configured");
+        return err_set_key(
+            err, "proxy_connect_header",
+            "if proxy_connect_header is configured, proxy_url or proxy_from_environment "
+            "must also be configured");
     if (proxy->proxy_from_environment && has_url)
-        return err_set(err, ERR_INVALID,
-                       "if proxy_from_environment is configured, proxy_url must not be configured");
+        return err_set_key(
+            err, "proxy_from_environment",
+            "if proxy_from_environment is configured, proxy_url must not be configured");
     if (proxy->proxy_from_environment && proxy->no_proxy.n)
-        return err_set(err, ERR_INVALID,
-                       "if proxy_from_environment is configured, no_proxy must not be configured");
+        return err_set_key(
+            err, "proxy_from_environment",
+            "if proxy_from_environment is configured, no_proxy must not be configured");
     if (!has_url && proxy->no_proxy.n)
-        return err_set(err, ERR_INVALID,
-                       "if no_proxy is configured, proxy_url must also be configured");
+        return err_set_key(err, "no_proxy",
+                           "if no_proxy is configured, proxy_url must also be configured");
     return true;
 }
 
@@ -186,27 +189,27 @@ static const struct bind_type oauth2_bind = BIND_TYPE(
 static bool oauth2_check(const struct http_oauth2_config *oauth, struct err *err)
 {
     if (oauth->client_id.n == 0)
-        return err_set(err, ERR_INVALID, "oauth2 client_id must be configured");
+        return err_set_key(err, "client_id", "oauth2 client_id must be configured");
     if (oauth->token_url.n == 0)
-        return err_set(err, ERR_INVALID, "oauth2 token_url must be configured");
+        return err_set_key(err, "token_url", "oauth2 token_url must be configured");
     if (str_eq(oauth->grant_type, STR(HTTP_OAUTH2_GRANT_JWT))) {
         if (count_set(oauth->client_certificate_key, oauth->client_certificate_key_file,
                       oauth->client_certificate_key_ref) > 1)
-            return err_set(
-                err, ERR_INVALID,
+            return err_set_key(
+                err, "client_certificate_key",
                 "at most one of oauth2 client_certificate_key, client_certificate_key_file & "
                 "client_certificate_key_ref must be configured using "
                 "grant-type=" HTTP_OAUTH2_GRANT_JWT);
         struct str alg = oauth->signature_algorithm;
         if (alg.n && !str_eq(alg, STR("RS256")) && !str_eq(alg, STR("RS384")) &&
             !str_eq(alg, STR("RS512")))
-            return err_set(err, ERR_INVALID,
-                           "valid signature algorithms are RS256, RS384 and RS512");
+            return err_set_key(err, "signature_algorithm",
+                               "valid signature algorithms are RS256, RS384 and RS512");
         return true;
     }
     if (count_set(oauth->client_secret, oauth->client_secret_file, oauth->client_secret_ref) > 1)
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "client_secret",
             "at most one of oauth2 client_secret, client_secret_file & client_secret_ref must be "
             "configured using grant-type=client_credentials");
     return true;
@@ -255,8 +258,8 @@ static bool headers_check(const struct http_client_config *config, struct err *e
         struct buf name = { 0 };
         http_header_canonical(&name, config->http_headers[i].name);
         if (header_is_reserved(buf_view(&name)))
-            ok = err_set(err, ERR_INVALID, "setting header %s is not allowed",
-                         bind_quote(buf_view(&name)).text);
+            ok = err_set_key(err, "http_headers", "setting header %s is not allowed",
+                             bind_quote(buf_view(&name)).text);
         buf_deinit(&name);
     }
     return ok;
@@ -313,24 +316,25 @@ static bool authorization_check(struct binding *binding, struct http_client_conf
     }
 
     if (config->bearer_token.n || config->bearer_token_file.n)
-        return err_set(err, ERR_INVALID,
-                       "authorization is not compatible with bearer_token & bearer_token_file");
+        return err_set_key(err, "authorization",
+                           "authorization is not compatible with bearer_token & bearer_token_file");
     if (count_set(authorization->credentials, authorization->credentials_file,
                   authorization->credentials_ref) > 1)
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "authorization",
             "at most one of authorization credentials & credentials_file must be configured");
 
     authorization->type = str_trim(authorization->type);
     if (authorization->type.n == 0)
         authorization->type = STR("Bearer");
     if (str_eq_nocase(authorization->type, STR("basic")))
-        return err_set(err, ERR_INVALID,
-                       "authorization type cannot be set to \"basic\", use \"basic_auth\" instead");
+        return err_set_key(
+            err, "authorization",
+            "authorization type cannot be set to \"basic\", use \"basic_auth\" instead");
 
     if (config->basic_auth || config->oauth2)
-        return err_set(err, ERR_INVALID,
-                       "at most one of basic_auth, oauth2 & authorization must be configured");
+        return err_set_key(err, "basic_auth",
+                           "at most one of basic_auth, oauth2 & authorization must be configured");
     return true;
 }
 
@@ -340,27 +344,28 @@ bool http_client_config_check(struct binding *binding, void *object, struct err 
     const struct http_basic_auth *basic = config->basic_auth;
 
     if (config->bearer_token.n && config->bearer_token_file.n)
-        return err_set(err, ERR_INVALID,
-                       "at most one of bearer_token & bearer_token_file must be configured");
+        return err_set_key(err, "bearer_token",
+                           "at most one of bearer_token & bearer_token_file must be configured");
     if ((basic || config->oauth2) && (config->bearer_token.n || config->bearer_token_file.n))
-        return err_set(err, ERR_INVALID,
-                       "at most one of basic_auth, oauth2, bearer_token & bearer_token_file must "
-                       "be configured");
+        return err_set_key(
+            err, "basic_auth",
+            "at most one of basic_auth, oauth2, bearer_token & bearer_token_file must "
+            "be configured");
 
     if (basic && count_set(basic->username, basic->username_file, basic->username_ref) > 1)
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "basic_auth",
             "at most one of basic_auth username, username_file & username_ref must be configured");
     if (basic && count_set(basic->password, basic->password_file, basic->password_ref) > 1)
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "basic_auth",
             "at most one of basic_auth password, password_file & password_ref must be configured");
 
     if (!authorization_check(binding, config, err))
         return false;
     if (config->oauth2 && basic)
-        return err_set(err, ERR_INVALID,
-                       "at most one of basic_auth, oauth2 & authorization must be configured");
+        return err_set_key(err, "basic_auth",
+                           "at most one of basic_auth, oauth2 & authorization must be configured");
     if (config->oauth2 && !oauth2_check(config->oauth2, err))
         return false;
 

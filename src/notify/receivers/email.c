@@ -101,8 +101,8 @@ static bool canonical_headers(struct binding *b, struct email_config *c, struct 
         http_header_canonical(&name, c->headers.v[i].key);
         struct str key = arena_str_take(b->arena, &name);
         if (str_map_has(&done, key))
-            return err_set(err, ERR_INVALID, "duplicate header %s in email config",
-                           bind_quote(key).text);
+            return err_set_key(err, "headers", "duplicate header %s in email config",
+                               bind_quote(key).text);
         v[done.n++] = (struct str_pair){ key, c->headers.v[i].value };
     }
 
@@ -118,15 +118,15 @@ static bool check_threading(const struct email_config *c, struct err *err)
     static const struct str conflicts[] = { STR_INIT("References"), STR_INIT("In-Reply-To") };
     for (size_t i = 0; i < ARRAY_LEN(conflicts); i++)
         if (str_map_has(&c->headers, conflicts[i]))
-            return err_set(
-                err, ERR_INVALID,
+            return err_set_key(
+                err, "threading",
                 "conflicting configuration: threading.enabled conflicts with custom %.*s header",
                 STR_ARG(conflicts[i]));
 
     struct str by = c->threading.thread_by_date;
     if (!str_eq(by, STR("none")) && !str_eq(by, STR("daily")))
-        return err_set(err, ERR_INVALID,
-                       "threading.thread_by_date must be either 'none' or 'daily'");
+        return err_set_key(err, "threading",
+                           "threading.thread_by_date must be either 'none' or 'daily'");
     return true;
 }
 
@@ -153,11 +153,11 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     if (c->smarthost.port.n == 0)
         c->smarthost = global->smtp_smarthost;
     if (c->smarthost.port.n == 0)
-        return err_set(err, ERR_INVALID, "no global SMTP smarthost set");
+        return err_set_key(err, "smarthost", "no global SMTP smarthost set");
 
     inherit_str(&c->from, global->smtp_from);
     if (c->from.n == 0)
-        return err_set(err, ERR_INVALID, "no global SMTP from set");
+        return err_set_key(err, "from", "no global SMTP from set");
 
     inherit_str(&c->hello, global->smtp_hello);
     inherit_str(&c->auth_username, global->smtp_auth_username);

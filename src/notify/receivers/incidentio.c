@@ -49,13 +49,14 @@ static bool check(struct binding *b, void *object, struct err *err)
         return false;
 
     if (http && http->authorization && token)
-        return err_set(err, ERR_INVALID,
-                       "cannot specify alert_source_token or alert_source_token_file when using "
-                       "http_config.authorization");
+        return err_set_key(
+            err, "alert_source_token",
+            "cannot specify alert_source_token or alert_source_token_file when using "
+            "http_config.authorization");
     if (http && !http->authorization && !token)
-        return err_set(err, ERR_INVALID,
-                       "at least one of alert_source_token, alert_source_token_file or "
-                       "http_config.authorization must be configured");
+        return err_set_key(err, "http_config",
+                           "at least one of alert_source_token, alert_source_token_file or "
+                           "http_config.authorization must be configured");
     return true;
 }
 

@@ -94,8 +94,8 @@ static bool check(struct binding *b, void *object, struct err *err)
     (void)b;
     if (!str_eq(c->api_type, STR("auto")) && !str_eq(c->api_type, STR("cloud")) &&
         !str_eq(c->api_type, STR("datacenter")))
-        return err_set(err, ERR_INVALID,
-                       "unknown api_type on jira_config, must be auto, cloud or datacenter");
+        return err_set_key(err, "api_type",
+                           "unknown api_type on jira_config, must be auto, cloud or datacenter");
     return true;
 }
 

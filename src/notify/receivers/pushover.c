@@ -55,7 +55,7 @@ static bool check(struct binding *b, void *object, struct err *err)
         !receiver_one_of(c->token, "token", c->token_file, "token_file", err))
         return false;
     if (c->html && c->monospace)
-        return err_set(err, ERR_INVALID, "at most one of monospace & html must be configured");
+        return err_set_key(err, "monospace", "at most one of monospace & html must be configured");
     return true;
 }
 

@@ -166,11 +166,11 @@ static bool check_web_api(const struct slack_config *c, struct err *err)
         str_eq(c->api_url, STR(BIND_SECRET_TEXT)))
         return true;
     if (c->api_url.n)
-        return err_set(err, ERR_INVALID,
-                       "%s can only be used with bot tokens. api_url must be set to " POST_MESSAGE,
-                       key);
+        return err_set_key(
+            err, key, "%s can only be used with bot tokens. api_url must be set to " POST_MESSAGE,
+            key);
     return c->api_url_file.n == 0 ||
-           err_set(err, ERR_INVALID, "%s can't be used with api_url_file", key);
+           err_set_key(err, key, "%s can't be used with api_url_file", key);
 }
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -186,8 +186,8 @@ static bool check(struct binding *b, void *object, struct err *err)
         return true;
 
     if ((c->api_url.n || c->api_url_file.n) && (c->app_token.n || c->app_token_file.n))
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "api_url",
             "at most one of api_url/api_url_file & app_token/app_token_file must be configured");
     return check_web_api(c, err);
 }

@@ -55,14 +55,15 @@ static bool check(struct binding *b, void *object, struct err *err)
     if (c->chat_id == 0 && c->chat_id_file.n == 0)
         return err_set(err, ERR_INVALID, "missing chat_id or chat_id_file on telegram_config");
     if (c->chat_id != 0 && c->chat_id_file.n)
-        return err_set(err, ERR_INVALID,
-                       "at most one of chat_id & chat_id_file must be configured");
+        return err_set_key(err, "chat_id",
+                           "at most one of chat_id & chat_id_file must be configured");
 
     if (str_among(modes, ARRAY_LEN(modes), c->parse_mode))
         return true;
-    return err_set(err, ERR_INVALID,
-                   "unknown parse_mode on telegram_config, must be Markdown, MarkdownV2, HTML or "
-                   "empty string");
+    return err_set_key(
+        err, "parse_mode",
+        "unknown parse_mode on telegram_config, must be Markdown, MarkdownV2, HTML or "
+        "empty string");
 }
 
 static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,

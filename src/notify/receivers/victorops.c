@@ -54,11 +54,12 @@ static bool check(struct binding *b, void *object, struct err *err)
         return false;
     for (size_t i = 0; i < ARRAY_LEN(reserved); i++)
         if (str_map_has(&c->custom_fields, reserved[i]))
-            return err_set(err, ERR_INVALID,
-                           "victorOps config contains custom field %.*s which cannot be used as it "
-                           "conflicts with the "
-                           "fixed/static fields",
-                           STR_ARG(reserved[i]));
+            return err_set_key(
+                err, "custom_fields",
+                "victorOps config contains custom field %.*s which cannot be used as it "
+                "conflicts with the "
+                "fixed/static fields",
+                STR_ARG(reserved[i]));
     return true;
 }
 

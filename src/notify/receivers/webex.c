@@ -26,7 +26,7 @@ static bool check(struct binding *b, void *object, struct err *err)
     const struct webex_config *c = object;
     (void)b;
     if (!c->common.http_config || !c->common.http_config->authorization)
-        return err_set(err, ERR_INVALID, "missing webex_configs.http_config.authorization");
+        return err_set_key(err, "http_config", "missing webex_configs.http_config.authorization");
     return true;
 }
 

@@ -54,8 +54,8 @@ static bool alertmanager_check(struct binding *b, void *object, struct err *err)
 
     if (config->sigv4 &&
         (config->http.basic_auth || config->http.authorization || config->http.oauth2))
-        return err_set(
-            err, ERR_INVALID,
+        return err_set_key(
+            err, "basic_auth",
             "at most one of basic_auth, authorization, oauth2, & sigv4 must be configured");
 
     /* Static addresses are checked only without relabeling, which could still rewrite them. */

@@ -139,7 +139,7 @@ static void allow_for_deployment(const struct file *file, struct config_finding 
 {
     const bool is_rule_path = str_starts(finding->field, STR("rule_files["));
     if ((!is_rule_path && !config_text_has_variable(file->text)) ||
-        str_starts(finding->message, STR("unknown key")))
+        finding->cause == ERR_CAUSE_UNKNOWN_KEY)
         return;
 
     struct yaml_doc doc;

@@ -41,12 +41,13 @@ static bool check_silence(struct binding *binding, void *object, struct err *err
     (void)binding;
     const struct declared_silence *silence = object;
     if (silence->matchers.n == 0)
-        return err_set(err, ERR_INVALID, "matchers must have at least one matcher");
+        return err_set_key(err, "matchers", "matchers must have at least one matcher");
     for (size_t i = 0; i < silence->matchers.n; i++)
         if (recurring_is_marker(&silence->matchers.v[i]))
-            return err_set(err, ERR_INVALID, "matchers: name a time interval with the key during");
+            return err_set_key(err, "matchers",
+                               "matchers: name a time interval with the key during");
     return silence->starts_at < silence->ends_at ||
-           err_set(err, ERR_INVALID, "ends_at must be after starts_at");
+           err_set_key(err, "ends_at", "ends_at must be after starts_at");
 }
 
 static const struct bind silence_fields[] = {

@@ -98,7 +98,7 @@ static bool test_check(struct binding *binding, void *object, struct err *err)
     for (size_t i = 0; i < test->alerts_count; i++) {
         const struct test_alert *alert = &test->alerts[i];
         if (alert->muted.is_set && !test->unix_s.set)
-            return err_set(err, ERR_INVALID, "expected_muted needs a time in the test");
+            return err_set_key(err, "expected_muted", "expected_muted needs a time in the test");
         if (has_expectation(alert))
             checks_something = true;
     }
