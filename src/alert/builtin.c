@@ -9,7 +9,6 @@
 #include "alert/builtin.h"
 
 #include "base/mem.h"
-#include "base/num.h"
 #include "base/url/url.h"
 #include "base/utf8.h"
 
@@ -251,50 +250,38 @@ static struct builtin_conditions main_process_conditions(const struct builtin_al
     return conditions;
 }
 
-struct builtin_delivery_error builtin_delivery_error_of(struct str integration, struct str error)
+struct builtin_delivery_error builtin_delivery_error_of(struct str integration,
+                                                        enum err_cause cause, int http_status)
 {
-    /* The parts of error messages, the more specific ones first. */
-    static const struct {
-        const char *part, *phrase;
-    } causes[] = {
-        { "error response from", "rejected by the service" },
-        { "proxyconnect", "cannot connect to the proxy" },
-        { "connection refused", "connection refused" },
-        { "connection reset", "connection reset" },
-        { "no route to host", "no route to host" },
-        { "network is unreachable", "network is unreachable" },
-        { "lookup ", "DNS lookup failed" },
-        { "x509: ", "invalid certificate" },
-        { "tls: ", "TLS error" },
-        { "template", "template error" },
-        { "timeout", "timeout" },
-        { "deadline exceeded", "timeout" },
-        { "no such file", "missing file" },
-        { "permission denied", "permission denied" },
-        { "oauth2: ", "cannot get an OAuth 2.0 token" },
-        { " auth", "authentication failed" },
-        { "telegram: ", "rejected by the service" },
-        { " command: ", "rejected by the mail server" },
-        { "EOF", "connection closed" },
+    static const char *const phrases[ERR_CAUSES] = {
+        [ERR_CAUSE_TRUNCATED] = "connection closed",
+        [ERR_CAUSE_MISSING_FILE] = "missing file",
+        [ERR_CAUSE_PERMISSION] = "permission denied",
+        [ERR_CAUSE_DNS] = "DNS lookup failed",
+        [ERR_CAUSE_PROXY] = "cannot connect to the proxy",
+        [ERR_CAUSE_HOST_UNREACHABLE] = "no route to host",
+        [ERR_CAUSE_NETWORK_UNREACHABLE] = "network is unreachable",
+        [ERR_CAUSE_REFUSED] = "connection refused",
+        [ERR_CAUSE_CLOSED] = "connection closed",
+        [ERR_CAUSE_RESET] = "connection reset",
+        [ERR_CAUSE_TIMEOUT] = "timeout",
+        [ERR_CAUSE_UNKNOWN_CA] = "invalid certificate",
+        [ERR_CAUSE_BAD_CERTIFICATE] = "invalid certificate",
+        [ERR_CAUSE_TLS] = "TLS error",
+        [ERR_CAUSE_TEMPLATE] = "template error",
+        [ERR_CAUSE_OAUTH2] = "cannot get an OAuth 2.0 token",
+        [ERR_CAUSE_AUTHENTICATION] = "authentication failed",
+        [ERR_CAUSE_MAIL_REJECTED] = "rejected by the mail server",
+        [ERR_CAUSE_SERVICE_REJECTED] = "rejected by the service",
     };
+    const char *phrase = phrases[cause] ? phrases[cause] : "see the log for the error";
+
     struct builtin_delivery_error summary;
-
-    const struct str marker = STR("unexpected status code ");
-    if (str_contains(error, marker)) {
-        const struct str digits = str_sub(error, str_find(error, marker) + marker.n, 3);
-        uint64_t status;
-        if (num_parse_u64(digits, 10, &status)) {
-            snprintf(summary.text, sizeof summary.text, "%.*s: status code %u",
-                     STR_ARG(integration), (unsigned)status);
-            return summary;
-        }
-    }
-
-    size_t i = 0;
-    while (i < ARRAY_LEN(causes) && !str_contains(error, str_c(causes[i].part)))
-        i++;
-    snprintf(summary.text, sizeof summary.text, "%.*s: %s", STR_ARG(integration),
-             i < ARRAY_LEN(causes) ? causes[i].phrase : "see the log for the error");
+    if (http_status != 0)
+        snprintf(summary.text, sizeof summary.text, "%.*s: status code %d", STR_ARG(integration),
+                 http_status);
+    else
+        snprintf(summary.text, sizeof summary.text, "%.*s: %s", STR_ARG(integration), phrase);
     return summary;
 }
 

@@ -18,6 +18,7 @@
 
 #include "alert/alert.h"
 #include "base/arena.h"
+#include "base/err.h"
 
 enum builtin_kind {
     BUILTIN_METRICS_PROCESS_DOWN,
@@ -53,10 +54,11 @@ struct builtin_delivery_error {
     char text[64];
 };
 
-/* Summarizes the error of an attempt at an integration such as "slack[0]". The result has only a
- * status code or a fixed phrase. The error itself can quote alerts and addresses, which must not
- * reach the receivers of another team. May be called on any thread. */
-struct builtin_delivery_error builtin_delivery_error_of(struct str integration, struct str error);
+/* Summarizes the error of an attempt at an integration such as "slack[0]". The result has the HTTP
+ * status, or a fixed phrase for the cause if that is 0. The message itself can quote alerts and
+ * addresses, which must not reach the receivers of another team. May be called on any thread. */
+struct builtin_delivery_error builtin_delivery_error_of(struct str integration,
+                                                        enum err_cause cause, int http_status);
 
 /* A receiver whose notifications are failing. */
 struct builtin_failing_receiver {

@@ -278,16 +278,17 @@ static struct builtin_failing_receiver *failing_receiver(struct destinations *al
     return receiver;
 }
 
-static struct builtin_delivery_error describe_error(const struct destination *to, struct str error)
+static struct builtin_delivery_error describe_error(const struct destination *to)
 {
-    return builtin_delivery_error_of(str_from(to->name.integration, to->receiver.n + 1), error);
+    return builtin_delivery_error_of(str_from(to->name.integration, to->receiver.n + 1),
+                                     to->failure_cause, to->failure_http_status);
 }
 
 void dispatch_destination_warn(struct destinations *all, struct destination *to, mono_ms now)
 {
     struct builtin_failing_receiver *receiver = failing_receiver(all, to->receiver);
     receiver->until = mono_add(now, WARNING_MS);
-    receiver->error = describe_error(to, buf_view(&to->last.error));
+    receiver->error = describe_error(to);
     to->has_warned = to->last.failed_at > to->last.sent_at;
     all->warnings_changed = true;
 }
@@ -306,7 +307,9 @@ void dispatch_destination_failed(struct destinations *all, struct destination *t
         to->failing_until = mono_add(now, attempt->flush_timeout_ms + NEXT_FAILURE_MS);
 
     struct builtin_failing_receiver *receiver = failing_receiver(all, to->receiver);
-    receiver->local_error = describe_error(to, attempt->error);
+    to->failure_cause = attempt->cause;
+    to->failure_http_status = attempt->http_status;
+    receiver->local_error = describe_error(to);
     all->warnings_changed |= receiver->failing_integrations > 0;
 
     /* Once a peer delivers again, the failures of this replica must not prolong the warning. */

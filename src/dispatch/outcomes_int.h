@@ -20,6 +20,10 @@ struct destination {
     uint64_t alerts_max;
     struct attempt_times last;
 
+    /* Describe the last failure since the start, for the built-in alert. */
+    enum err_cause failure_cause;
+    int failure_http_status;
+
     /* The latest warning of a delivered notification. Later successes do not clear it, because a
      * mistake may show only with certain alerts. */
     struct buf sent_warning;

@@ -271,6 +271,14 @@ static struct str report_rejected_recipients(struct active_attempt *attempt, str
                         STR_ARG(state->rejection));
 }
 
+/* Each integration words its own template errors, but all of them are recorded in the attempt. */
+static enum err_cause cause_of_failure(const struct send_attempt *send, const struct err *err)
+{
+    const bool has_template_error =
+        send->template_error.n > 0 || send->fault == CONTENT_TEMPLATE_ERROR;
+    return err->cause == ERR_CAUSE_NONE && has_template_error ? ERR_CAUSE_TEMPLATE : err->cause;
+}
+
 static void report_result(struct active_attempt *attempt, enum send_outcome outcome,
                           const struct send_error *why, double seconds)
 {
@@ -291,6 +299,8 @@ static void report_result(struct active_attempt *attempt, enum send_outcome outc
         .reason = why->reason,
         .retry_after_ms = why->retry_after_ms,
         .error = report_rejected_recipients(attempt, report_template_error(attempt, error)),
+        .cause = cause_of_failure(&attempt->state->send, &why->err),
+        .http_status = why->err.http_status,
         .rejected_recipients = attempt->state->rejected_recipients,
         .data = attempt->state->send.data,
         .data_count = attempt->state->send.data_count,
@@ -318,7 +328,7 @@ static void hide_variables(struct active_attempt *attempt, struct err *err)
     state->rejection = env->hide(env->hide_arg, &attempt->arena, state->rejection);
     const struct str text = env->hide(env->hide_arg, &attempt->arena, err_text(err));
     if (!str_eq(text, err_text(err)))
-        err_set(err, err->code, "%.*s", STR_ARG(text));
+        err_set_text(err, "%.*s", STR_ARG(text));
 }
 
 /* Reports the result of an attempt, releases its references and frees the attempt. */

@@ -393,7 +393,8 @@ bool send_read_file(struct send_attempt *attempt, struct str path, bool trim, st
         *out = arena_str(attempt->arena, trim ? str_trim(file->text) : file->text);
         return true;
     }
-    return err_set(err, ERR_NOT_FOUND, "open %.*s: no such file or directory", STR_ARG(path));
+    return err_set_cause(err, ERR_NOT_FOUND, ERR_CAUSE_MISSING_FILE,
+                         "open %.*s: no such file or directory", STR_ARG(path));
 }
 
 bool send_secret(struct send_attempt *attempt, struct str *text, struct str file, bool trim,
@@ -403,6 +404,7 @@ bool send_secret(struct send_attempt *attempt, struct str *text, struct str file
     if (text->n > 0 || send_read_file(attempt, file, trim, text, &err))
         return true;
     send_fail(why, SEND_REASON_OTHER, "%s: %s", prefix, err.text);
+    err_add_cause(&why->err, err.cause);
     return false;
 }
 
@@ -670,6 +672,7 @@ enum send_outcome send_check_status(const struct send_response *response, int re
     err_set(&why->err, ERR_INVALID,
             detail.n ? "unexpected status code %d: %.*s" : "unexpected status code %d%.*s",
             response->status, STR_ARG(detail));
+    why->err.http_status = response->status;
     return retry ? SEND_RETRY : SEND_FAIL;
 }
 

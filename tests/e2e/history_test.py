@@ -13,6 +13,7 @@ from harness import (
     Sink,
     alert,
     call,
+    free_port,
     get_json,
     post_alerts,
     post_silence,
@@ -144,6 +145,44 @@ def test_failing_receiver_is_named_and_its_link_lists_waiting_incidents():
     assert outcomes(server, query) == [("Ends", "missed"), ("Stays", "waiting")]
     assert "401" in ctl(server, "history", "--missed", "Stays")
     assert "waits for the next flush" in ctl(server, "history", "--missed", "Slow")
+
+
+def test_failing_receivers_are_described_by_their_cause():
+    sink, closed = Sink(), f"127.0.0.1:{free_port()}"
+    proxy = {"proxy_url": f"http://{closed}"}
+    mail = {"smarthost": closed, "from": "a@example.com", "to": "b@example.com"}
+    failures = [
+        ("webhook", {"url": f"http://{closed}"}, "connection refused"),
+        ("webhook", {"url": sink.url, "http_config": proxy}, "cannot connect to the proxy"),
+        ("webhook", {"url": Sink(delay=1).url, "timeout": "50ms"}, "timeout"),
+        ("webhook", {"url": sink.url + "{{ index .Alerts 9 }}"}, "template error"),
+        ("webhook", {"url_file": "templates/url"}, "missing file"),
+        ("slack", {"api_url": sink.url}, "rejected by the service"),
+        ("email", mail, "connection refused"),
+    ]
+    routes, receivers, expected = [], [{"name": "discard"}], set()
+    for number, (kind, settings, cause) in enumerate(failures):
+        name = f"team-{number}"
+        routes.append({"matchers": ["alertname=Ends"], "receiver": name, "continue": True})
+        receivers.append({"name": name, f"{kind}_configs": [settings]})
+        expected.add(f"Notifications to {name} are failing ({kind}[0]: {cause}).")
+    route = {"receiver": "discard", "group_wait": "0s", "group_interval": "1s", "routes": routes}
+    config = json.dumps({"route": route, "receivers": receivers})
+    server = Server(config, extra=["--alerts.builtin=on"])
+
+    def has_failed(route):
+        return outcomes(server, f"failed=true&receiver={route['receiver']}")
+
+    def summaries():
+        alerts = get_json(server.port, "/api/v2/alerts?filter=severity=critical")
+        return {found["annotations"]["summary"] for found in alerts}
+
+    post_alerts(server.port, alert("Ends"))
+    wait_for("all failures", lambda: all(map(has_failed, routes)), deadline=30, every=0.1)
+    post_alerts(server.port, alert("Ends", ends=time.time()))
+
+    wait_for("the alerts", lambda: len(summaries()) == len(failures), deadline=60, every=0.1)
+    assert summaries() == expected
 
 
 def test_alerts_over_a_limit_are_reported_after_a_restart():

@@ -36,7 +36,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         ASSERT(session.auth != SMTP_AUTH_CRAM_MD5 || job.auth_secret.n > 0);
         ASSERT(session.auth != SMTP_AUTH_PLAIN || (job.auth_password.n > 0 && job.require_tls));
     }
-    smtp_session_closed(&session, STR("EOF"));
+    smtp_session_closed(&session, ERR_CAUSE_CLOSED, STR("EOF"));
     ASSERT(session.result.delivered == (session.result.err.code == ERR_NONE));
     smtp_session_deinit(&session);
     buf_deinit(&sent);

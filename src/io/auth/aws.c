@@ -54,6 +54,15 @@ static enum auth_step fail_chain(struct err *err, const char *fmt, ...)
     return AUTH_FAILED;
 }
 
+/* Like fail_chain(), with the message and the cause of `why`, which may be err itself. */
+static enum auth_step fail_chain_with(struct err *err, const struct err *why)
+{
+    const enum err_cause cause = why->cause;
+    fail_chain(err, "%s", why->text);
+    err_add_cause(err, cause);
+    return AUTH_FAILED;
+}
+
 static struct str aws_environment(const struct auth_env *env, const char *name)
 {
     return env->environment(env->arg, name);
@@ -521,7 +530,9 @@ static enum auth_step read_metadata_token(struct aws_credentials *chain, const s
         (!may_be_imds_v1 || is_true(setting(chain, env, "ec2_metadata_v1_disabled")))) {
         if (response->arrived)
             return fail_chain(err, "no EC2 IMDS token: status %d", response->status);
-        return fail_chain(err, "no EC2 IMDS token: %s", response->err.text);
+        *err = response->err;
+        err_wrap(err, "no EC2 IMDS token");
+        return fail_chain_with(err, err);
     }
 
     chain->metadata_token = has_token ? str_trim(response->body) : STR_EMPTY;
@@ -597,16 +608,18 @@ enum auth_step aws_credentials_resume(struct aws_credentials *chain, const struc
     if (chain->state == STATE_METADATA_TOKEN)
         return read_metadata_token(chain, env, response, next, err);
     if (is_from_sts && (!response->arrived || response->status / 100 != 2)) {
-        if (response->arrived)
+        if (response->arrived) {
             err_set(err, ERR_UNAVAILABLE, "unexpected status code %d: %.*s", response->status,
                     STR_ARG(aws_element(response->body, "Message")));
-        else
+            err->http_status = response->status;
+        } else {
             *err = response->err;
+        }
         return AUTH_REJECTED;
     }
 
     if (!response->arrived)
-        return fail_chain(err, "%s", response->err.text);
+        return fail_chain_with(err, &response->err);
     if (is_from_sts && !read_sts_keys(chain, env, response))
         return fail_chain(err, "no credentials in the response");
     if (is_from_sts)
@@ -735,7 +748,7 @@ enum auth_step aws_credentials_start(struct aws_credentials *chain, const struct
     chain->state = STATE_START;
     chain->found_no_source = false;
     if (!add_ca_bundle(chain, env, err) || !select_source(chain, env, err))
-        return fail_chain(err, "%s", err->text);
+        return fail_chain_with(err, err);
     if (has_keys(chain->value))
         return finish_or_assume_role(chain, env, next, err);
 

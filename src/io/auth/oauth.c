@@ -280,7 +280,7 @@ static bool fail_with(const struct token_response *response, int status, struct 
                    STR_ARG(http_status_text(status)), STR_ARG(str_sub(body, 0, QUOTED_BYTES_MAX)));
     }
 
-    err_set(err, ERR_IO, "%.*s", STR_ARG(buf_view(&text)));
+    err_set_cause(err, ERR_IO, ERR_CAUSE_OAUTH2, "%.*s", STR_ARG(buf_view(&text)));
     buf_deinit(&text);
     return false;
 }
@@ -312,12 +312,15 @@ bool oauth_parse(struct arena *arena, int status, struct str content_type, struc
     if (!is_success || (is_parsed && response.error.n))
         return fail_with(&response, status, body, err);
     if (!is_parsed)
-        return err_set(err, ERR_IO, "oauth2: cannot parse json: %s", why.text);
+        return err_set_cause(err, ERR_IO, ERR_CAUSE_OAUTH2, "oauth2: cannot parse json: %s",
+                             why.text);
     if (response.access_token.n == 0)
-        return err_set(err, ERR_IO, "oauth2: server response missing access_token");
+        return err_set_cause(err, ERR_IO, ERR_CAUSE_OAUTH2,
+                             "oauth2: server response missing access_token");
     if (!http_header_value_valid(response.access_token) ||
         !http_header_value_valid(response.token_type))
-        return err_set(err, ERR_IO, "oauth2: server response has control characters in its token");
+        return err_set_cause(err, ERR_IO, ERR_CAUSE_OAUTH2,
+                             "oauth2: server response has control characters in its token");
 
     token->authorization = arena_printf(arena, "%.*s %.*s", STR_ARG(type_name(response.token_type)),
                                         STR_ARG(response.access_token));

@@ -266,9 +266,9 @@ bool http_parser_eof(struct http_response_parser *parser, struct err *err)
     if (parser->part == RESPONSE_PART_DONE || parser->part == RESPONSE_PART_UNTIL_EOF)
         return true;
     if (parser->part != RESPONSE_PART_HEADERS)
-        return err_set(err, ERR_IO, "unexpected EOF");
+        return err_set_cause(err, ERR_IO, ERR_CAUSE_TRUNCATED, "unexpected EOF");
     if (rest.n == 0)
-        return err_set(err, ERR_IO, "EOF");
+        return err_set_cause(err, ERR_IO, ERR_CAUSE_CLOSED, "EOF");
 
     line = next_line(&rest);
     if (!read_status(parser, line, err))
@@ -279,5 +279,5 @@ bool http_parser_eof(struct http_response_parser *parser, struct err *err)
         if (line.n && str_find_byte(line, ':') == STR_NPOS)
             return protocol_error(err, "malformed MIME header: missing colon:", line);
     }
-    return err_set(err, ERR_IO, "unexpected EOF");
+    return err_set_cause(err, ERR_IO, ERR_CAUSE_TRUNCATED, "unexpected EOF");
 }

@@ -311,7 +311,7 @@ static void on_dialed(void *arg, int fd, const struct addr *remote, const struct
     if (err->code == ERR_UNAVAILABLE)
         state->err.code = ERR_IO;
     if (state->transfer.proxied && err->code != ERR_LIMIT)
-        err_wrap(&state->err, "proxyconnect tcp");
+        http_error_from_proxy(&state->err);
     fail_later(state);
 }
 
@@ -984,7 +984,7 @@ static void complete_transfer(struct http_call_state *state, CURLcode code)
         http_call_explain(state, code, &state->err);
     /* libcurl treats truncated headers as a response without a body. */
     else if (code == CURLE_OK && status != 0 && state->response.head_status == 0)
-        err_set(&state->err, ERR_IO,
-                "net/http: HTTP/1.x transport connection broken: unexpected EOF");
+        err_set_cause(&state->err, ERR_IO, ERR_CAUSE_TRUNCATED,
+                      "net/http: HTTP/1.x transport connection broken: unexpected EOF");
     deliver_result(state);
 }

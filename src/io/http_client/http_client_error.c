@@ -71,10 +71,11 @@ static bool ended_before_http2_headers(struct http_call_state *state, CURLcode c
 static void explain_handshake(struct http_call_state *state, struct err *err)
 {
     if (!tls_handshake_server_responded(state->transfer.handshake))
-        err_set(err, ERR_IO, "EOF");
+        err_set_cause(err, ERR_IO, ERR_CAUSE_CLOSED, "EOF");
     else
-        err_set(err, ERR_IO, "tls: %s",
-                state->transfer.error_text[0] ? state->transfer.error_text : "handshake failure");
+        err_set_cause(err, ERR_IO, ERR_CAUSE_TLS, "tls: %s",
+                      state->transfer.error_text[0] ? state->transfer.error_text
+                                                    : "handshake failure");
 }
 
 static void write_endpoint(struct http_call_state *state, CURLINFO ip_info, CURLINFO port_info,
@@ -135,7 +136,8 @@ void http_call_explain(struct http_call_state *state, CURLcode code, struct err 
                (code == CURLE_COULDNT_CONNECT || code == CURLE_COULDNT_RESOLVE_HOST)) {
         explain_unix_connect(state, code, err);
     } else if (code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_RESOLVE_PROXY) {
-        err_set(err, ERR_IO, "dial tcp: lookup %.*s: no such host", STR_ARG(state->dial.host));
+        err_set_cause(err, ERR_IO, ERR_CAUSE_DNS, "dial tcp: lookup %.*s: no such host",
+                      STR_ARG(state->dial.host));
         failed_to_connect = true;
     } else if (code == CURLE_COULDNT_CONNECT) {
         explain_connect(state, err);
@@ -149,8 +151,7 @@ void http_call_explain(struct http_call_state *state, CURLcode code, struct err 
                 "http2: the server closed the connection, or its response headers exceeded the "
                 "limit of 64 KiB for one header or 128 KiB in total");
     } else if (code == CURLE_GOT_NOTHING) {
-        err_set(err, ERR_IO, "EOF");
-        err_add_cause(err, ERR_CAUSE_CLOSED);
+        err_set_cause(err, ERR_IO, ERR_CAUSE_CLOSED, "EOF");
     } else if (http_call_has_oversized_headers(state, code)) {
         err_set(err, ERR_LIMIT,
                 "net/http: server response headers exceeded the limit of 100 KiB for one header or "
@@ -162,7 +163,7 @@ void http_call_explain(struct http_call_state *state, CURLcode code, struct err 
     } else if (code == CURLE_SEND_ERROR) {
         explain_stream(state, "write", EPIPE, err);
     } else if (code == CURLE_PARTIAL_FILE) {
-        err_set(err, ERR_IO, "unexpected EOF");
+        err_set_cause(err, ERR_IO, ERR_CAUSE_TRUNCATED, "unexpected EOF");
     } else if (code == CURLE_UNSUPPORTED_PROTOCOL || code == CURLE_WEIRD_SERVER_REPLY) {
         err_set(err, ERR_IO,
                 "net/http: HTTP/1.x transport connection broken: malformed HTTP response");
@@ -176,5 +177,11 @@ void http_call_explain(struct http_call_state *state, CURLcode code, struct err 
     }
 
     if (failed_to_connect && state->transfer.proxied)
-        err_wrap(err, "proxyconnect tcp");
+        http_error_from_proxy(err);
+}
+
+bool http_error_from_proxy(struct err *err)
+{
+    err_wrap(err, "proxyconnect tcp");
+    return err_add_cause(err, ERR_CAUSE_PROXY);
 }

@@ -270,6 +270,9 @@ bool http_call_has_oversized_headers(struct http_call_state *state, CURLcode cod
 /* Sets err to Go's error text for a failed transfer. */
 void http_call_explain(struct http_call_state *state, CURLcode code, struct err *err);
 
+/* Marks an error that is already set as a failure to connect to the proxy. Returns false. */
+bool http_error_from_proxy(struct err *err);
+
 /* ---- OAuth tokens (http_client_token.c) ---- */
 
 enum token_result { TOKEN_READY, TOKEN_WAIT, TOKEN_FAIL };

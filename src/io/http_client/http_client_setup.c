@@ -482,9 +482,10 @@ static bool set_proxy_address(struct http_call_state *state, struct str server_n
 {
     struct http_url url;
     if (!http_url_parse(&state->arena, *proxy, &url, &(struct err){ 0 }) || url.host.n == 0)
-        return err_set(err, ERR_INVALID, "proxyconnect tcp: invalid proxy address");
+        return err_set_cause(err, ERR_INVALID, ERR_CAUSE_PROXY,
+                             "proxyconnect tcp: invalid proxy address");
     if (!set_dial_address(state, &url, err))
-        return err_wrap(err, "proxyconnect tcp");
+        return http_error_from_proxy(err);
 
     /* libcurl derives the Proxy-Authorization header from the URL. */
     if (url.has_user) {

@@ -227,8 +227,8 @@ static void finish(struct dial *dial, int fd, struct addr remote)
 void dial_explain_timeout(const struct dial *dial, struct err *err)
 {
     if (dial->lookup) {
-        err_set(err, ERR_TIMEOUT, "dial tcp: lookup %.*s: i/o timeout",
-                STR_ARG(buf_view(&dial->host)));
+        err_set_cause(err, ERR_TIMEOUT, ERR_CAUSE_DNS, "dial tcp: lookup %.*s: i/o timeout",
+                      STR_ARG(buf_view(&dial->host)));
         return;
     }
 
@@ -358,7 +358,8 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
         start_race(dial, addrs, count);
         return;
     }
-    err_set(&dial->err, err->code == ERR_TIMEOUT ? ERR_TIMEOUT : ERR_IO, "dial tcp: %s", err->text);
+    err_set_cause(&dial->err, err->code == ERR_TIMEOUT ? ERR_TIMEOUT : ERR_IO, ERR_CAUSE_DNS,
+                  "dial tcp: %s", err->text);
     finish(dial, /*fd=*/-1, (struct addr){ 0 });
 }
 

@@ -377,9 +377,11 @@ static void complete_lookup(struct dns_lookup *lookup, const struct dns_answer *
                                            [ERR_TIMEOUT] = "i/o timeout" };
     struct err err = { 0 };
     if (lookup->type == TYPE_SERVICE && answer->error == ERR_NOT_FOUND)
-        err_set(&err, ERR_NOT_FOUND, "lookup tcp/%s: unknown port", lookup->name);
+        err_set_cause(&err, ERR_NOT_FOUND, ERR_CAUSE_DNS, "lookup tcp/%s: unknown port",
+                      lookup->name);
     else if (answer->error != ERR_NONE)
-        err_set(&err, answer->error, "lookup %s: %s", lookup->name, reasons[answer->error]);
+        err_set_cause(&err, answer->error, ERR_CAUSE_DNS, "lookup %s: %s", lookup->name,
+                      reasons[answer->error]);
 
     detach_lookup(lookup);
     if (lookup->queried) {

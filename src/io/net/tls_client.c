@@ -604,8 +604,9 @@ bool tls_alert_error(int description, struct err *err)
         [SSL_AD_NO_APPLICATION_PROTOCOL] = "no application protocol",
     };
     if (description >= 0 && description < (int)ARRAY_LEN(texts) && texts[description])
-        return err_set(err, ERR_IO, "remote error: tls: %s", texts[description]);
-    return err_set(err, ERR_IO, "remote error: tls: alert(%d)", description);
+        return err_set_cause(err, ERR_IO, ERR_CAUSE_TLS, "remote error: tls: %s",
+                             texts[description]);
+    return err_set_cause(err, ERR_IO, ERR_CAUSE_TLS, "remote error: tls: alert(%d)", description);
 }
 
 bool tls_openssl_error(struct err *err)
@@ -614,7 +615,7 @@ bool tls_openssl_error(struct err *err)
     const char *reason = ERR_reason_error_string(code);
     if (ERR_GET_LIB(code) == ERR_LIB_SSL && ERR_GET_REASON(code) == SSL_R_WRONG_VERSION_NUMBER)
         reason = "first record does not look like a TLS handshake";
-    err_set(err, ERR_IO, "tls: %s", reason ? reason : "handshake failure");
+    err_set_cause(err, ERR_IO, ERR_CAUSE_TLS, "tls: %s", reason ? reason : "handshake failure");
     ERR_clear_error();
     return false;
 }

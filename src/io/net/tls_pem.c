@@ -210,10 +210,12 @@ static bool read_chain(struct tls_key_pair *pair, struct str text, struct err *e
     if (!ok)
         return err_set(err, ERR_INVALID, "x509: malformed certificate");
     if (!any_block)
-        return err_set(err, ERR_INVALID, "tls: failed to find any PEM data in certificate input");
-    return pair->leaf || err_set(err, ERR_INVALID,
-                                 "tls: failed to find \"CERTIFICATE\" PEM block in certificate "
-                                 "input");
+        return err_set_cause(err, ERR_INVALID, ERR_CAUSE_TLS,
+                             "tls: failed to find any PEM data in certificate input");
+    return pair->leaf ||
+           err_set_cause(err, ERR_INVALID, ERR_CAUSE_TLS,
+                         "tls: failed to find \"CERTIFICATE\" PEM block in certificate "
+                         "input");
 }
 
 /* Sets the key from the first block that is labelled as a private key. */
@@ -234,15 +236,18 @@ static bool read_key(struct tls_key_pair *pair, struct str text, struct err *err
     tls_wipe(&der);
 
     if (!any_block)
-        return err_set(err, ERR_INVALID, "tls: failed to find any PEM data in key input");
+        return err_set_cause(err, ERR_INVALID, ERR_CAUSE_TLS,
+                             "tls: failed to find any PEM data in key input");
     if (!found)
-        return err_set(err, ERR_INVALID,
-                       "tls: failed to find PEM block with type ending in \"PRIVATE KEY\" in key "
-                       "input");
+        return err_set_cause(
+            err, ERR_INVALID, ERR_CAUSE_TLS,
+            "tls: failed to find PEM block with type ending in \"PRIVATE KEY\" in key "
+            "input");
     if (!pair->key)
-        return err_set(err, ERR_INVALID, "tls: failed to parse private key");
+        return err_set_cause(err, ERR_INVALID, ERR_CAUSE_TLS, "tls: failed to parse private key");
     return tls_key_is_supported(pair->key) ||
-           err_set(err, ERR_INVALID, "tls: unsupported type, curve or size of private key");
+           err_set_cause(err, ERR_INVALID, ERR_CAUSE_TLS,
+                         "tls: unsupported type, curve or size of private key");
 }
 
 bool tls_key_pair_init(struct tls_key_pair *pair, struct str cert, struct str key, struct err *err)
@@ -254,7 +259,8 @@ bool tls_key_pair_init(struct tls_key_pair *pair, struct str cert, struct str ke
     ERR_set_mark();
     bool ok = read_chain(pair, cert, err) && read_key(pair, key, err) &&
               (X509_check_private_key(pair->leaf, pair->key) == 1 ||
-               err_set(err, ERR_INVALID, "tls: private key does not match public key"));
+               err_set_cause(err, ERR_INVALID, ERR_CAUSE_TLS,
+                             "tls: private key does not match public key"));
     ERR_pop_to_mark();
 
     if (!ok)

@@ -40,15 +40,16 @@ static enum tls_result server_failure(struct tls_session *session, int code, str
     if (code == GNUTLS_E_FATAL_ALERT_RECEIVED || code == GNUTLS_E_WARNING_ALERT_RECEIVED)
         tls_alert_error((int)gnutls_alert_get(session->gnutls), err);
     else if (code == GNUTLS_E_PREMATURE_TERMINATION)
-        err_set(err, ERR_IO, "EOF");
+        err_set_cause(err, ERR_IO, ERR_CAUSE_CLOSED, "EOF");
     else if (code == GNUTLS_E_PULL_ERROR || code == GNUTLS_E_PUSH_ERROR)
         err_errno(err, errno ? errno : ECONNRESET, "%s",
                   code == GNUTLS_E_PULL_ERROR ? "read" : "write");
     else if (code == GNUTLS_E_UNSUPPORTED_VERSION_PACKET ||
              code == GNUTLS_E_UNEXPECTED_PACKET_LENGTH)
-        err_set(err, ERR_IO, "tls: first record does not look like a TLS handshake");
+        err_set_cause(err, ERR_IO, ERR_CAUSE_TLS,
+                      "tls: first record does not look like a TLS handshake");
     else
-        err_set(err, ERR_IO, "tls: %s", gnutls_strerror(code));
+        err_set_cause(err, ERR_IO, ERR_CAUSE_TLS, "tls: %s", gnutls_strerror(code));
     return TLS_FAILED;
 }
 
@@ -230,7 +231,7 @@ static enum tls_result client_progress(struct tls_session *session, int rc, cons
     enum tls_result result = client_result(session, rc, operation, err);
     if (result != TLS_CLOSED)
         return result;
-    err_set(err, ERR_IO, "EOF");
+    err_set_cause(err, ERR_IO, ERR_CAUSE_CLOSED, "EOF");
     return TLS_FAILED;
 }
 

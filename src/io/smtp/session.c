@@ -41,7 +41,7 @@ static const char *const mechanism_names[] = {
 /* ---- Ending ---- */
 
 /* Sets the error. Its prefix names the step as Alertmanager does, because users search for it. */
-static void set_failure(struct smtp_session *session, struct str reason)
+static void set_failure(struct smtp_session *session, enum err_cause cause, struct str reason)
 {
     static const char *const steps[] = {
         [SMTP_GREETING] = "create SMTP client",     [SMTP_EHLO] = "send EHLO command",
@@ -55,6 +55,7 @@ static void set_failure(struct smtp_session *session, struct str reason)
                 STR_ARG(reason));
     else
         err_set(&session->result.err, ERR_IO, "%s: %.*s", steps[session->state], STR_ARG(reason));
+    err_add_cause(&session->result.err, cause);
 }
 
 static void send_quit(struct smtp_session *session, struct buf *out)
@@ -64,10 +65,10 @@ static void send_quit(struct smtp_session *session, struct buf *out)
     buf_c(out, "QUIT\r\n");
 }
 
-void smtp_session_abort(struct smtp_session *session, struct str reason)
+void smtp_session_abort(struct smtp_session *session, enum err_cause cause, struct str reason)
 {
     if (session->state < SMTP_QUIT) {
-        set_failure(session, reason);
+        set_failure(session, cause, reason);
         session->result.retry = true;
     }
     session->state = SMTP_DONE;
@@ -260,7 +261,9 @@ static void fail_with_reply(struct smtp_session *session, struct buf *out)
     mask_credentials(session);
     struct buf reason = { 0 };
     buf_printf(&reason, "%d %.*s", session->code, STR_ARG(buf_view(&session->reply)));
-    set_failure(session, buf_view(&reason));
+    const enum err_cause cause =
+        session->state == SMTP_AUTH ? ERR_CAUSE_AUTHENTICATION : ERR_CAUSE_MAIL_REJECTED;
+    set_failure(session, cause, buf_view(&reason));
     buf_deinit(&reason);
     send_quit(session, out);
 }
@@ -362,7 +365,7 @@ static void handle_line(struct smtp_session *session, struct str line, struct bu
         if (session->state == SMTP_EHLO)
             send_hello(session, SMTP_HELO, out);
         else
-            smtp_session_abort(session,
+            smtp_session_abort(session, ERR_CAUSE_NONE,
                                STR("the server's reply does not start with an SMTP status code"));
         return;
     }
@@ -390,7 +393,8 @@ void smtp_session_receive(struct smtp_session *session, struct str bytes, struct
 {
     session->received_bytes += bytes.n;
     if (session->received_bytes > SMTP_RECEIVED_BYTES_MAX)
-        smtp_session_abort(session, STR("the server's replies exceed the limit of 1 MiB"));
+        smtp_session_abort(session, ERR_CAUSE_NONE,
+                           STR("the server's replies exceed the limit of 1 MiB"));
 
     /* Bytes after the reply to STARTTLS are discarded, because an attacker could have added
      * them. */
@@ -414,7 +418,7 @@ bool smtp_session_continue(struct smtp_session *session, struct buf *out)
     return true;
 }
 
-void smtp_session_closed(struct smtp_session *session, struct str reason)
+void smtp_session_closed(struct smtp_session *session, enum err_cause cause, struct str reason)
 {
     /* A confirmation without a line ending still counts, because a retry would be a duplicate. */
     if (session->state == SMTP_MESSAGE && session->line.n > 0) {
@@ -422,7 +426,7 @@ void smtp_session_closed(struct smtp_session *session, struct str reason)
         smtp_session_receive(session, STR("\n"), &unsent);
         buf_deinit(&unsent);
     }
-    smtp_session_abort(session, reason);
+    smtp_session_abort(session, cause, reason);
 }
 
 void smtp_session_secured(struct smtp_session *session, struct buf *out)

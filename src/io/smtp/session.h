@@ -57,11 +57,11 @@ bool smtp_session_continue(struct smtp_session *session, struct buf *out);
 void smtp_session_secured(struct smtp_session *session, struct buf *out);
 
 /* Ends the session. Unless the result is already final, it becomes
- * a retryable failure with this reason. */
-void smtp_session_abort(struct smtp_session *session, struct str reason);
+ * a retryable failure with this cause and reason. */
+void smtp_session_abort(struct smtp_session *session, enum err_cause cause, struct str reason);
 
 /* Works like smtp_session_abort() after the last bytes from the server have been received. */
-void smtp_session_closed(struct smtp_session *session, struct str reason);
+void smtp_session_closed(struct smtp_session *session, enum err_cause cause, struct str reason);
 
 /* Frees the buffers of the session. */
 void smtp_session_deinit(struct smtp_session *session);

@@ -38,9 +38,10 @@ enum smtp_auth smtp_choose_auth(const struct smtp_job *job, struct str mechanism
     }
 
     if (chosen == SMTP_AUTH_NONE) {
-        err_set(err, ERR_IO, "find auth mechanism: %.*s", STR_ARG(buf_view(&why)));
+        err_set_cause(err, ERR_IO, ERR_CAUSE_AUTHENTICATION, "find auth mechanism: %.*s",
+                      STR_ARG(buf_view(&why)));
     } else if (chosen == SMTP_AUTH_PLAIN && !allows_plain(job)) {
-        err_set(err, ERR_IO, "PLAIN auth: unencrypted connection");
+        err_set_cause(err, ERR_IO, ERR_CAUSE_AUTHENTICATION, "PLAIN auth: unencrypted connection");
         chosen = SMTP_AUTH_NONE;
     }
 

@@ -125,8 +125,8 @@ static void finish_delivery(struct smtp_call_state *delivery, const struct smtp_
 static void fail_to_connect(struct smtp_call_state *delivery, const struct err *why)
 {
     struct smtp_result result = { .retry = true };
-    err_set(&result.err, ERR_IO, "establish %sconnection to server: %s",
-            delivery->job.implicit_tls ? "TLS " : "", why->text);
+    err_set_cause(&result.err, ERR_IO, why->cause, "establish %sconnection to server: %s",
+                  delivery->job.implicit_tls ? "TLS " : "", why->text);
     finish_delivery(delivery, &result);
 }
 
@@ -137,7 +137,8 @@ static void on_deadline(void *arg)
     /* Once QUIT has been sent, the session's result stands. */
     if (delivery->session.state != SMTP_QUIT) {
         result.retry = true;
-        err_set(&result.err, ERR_IO, "send email: context deadline exceeded");
+        err_set_cause(&result.err, ERR_IO, ERR_CAUSE_TIMEOUT,
+                      "send email: context deadline exceeded");
     }
     finish_delivery(delivery, &result);
 }
@@ -150,7 +151,8 @@ static void continue_session(struct smtp_call_state *delivery, struct buf *outpu
     const bool has_output = output->n > 0;
     do {
         if (output->n > 0 && !tcp_write(delivery->tcp, buf_view(output)))
-            smtp_session_abort(&delivery->session, STR("the connection is closed"));
+            smtp_session_abort(&delivery->session, ERR_CAUSE_CLOSED,
+                               STR("the connection is closed"));
         tls_wipe(output);
     } while (tcp_write_queued(delivery->tcp) == 0 &&
              smtp_session_continue(&delivery->session, output));
@@ -198,7 +200,10 @@ static void on_closed(void *arg, const struct err *why)
         fail_to_connect(delivery, why);
         return;
     }
-    smtp_session_closed(&delivery->session, why->code == ERR_NONE ? STR("EOF") : err_text(why));
+    if (why->code == ERR_NONE)
+        smtp_session_closed(&delivery->session, ERR_CAUSE_CLOSED, STR("EOF"));
+    else
+        smtp_session_closed(&delivery->session, why->cause, err_text(why));
     finish_delivery(delivery, &delivery->session.result);
 }
 

@@ -427,6 +427,8 @@ static void observe_failure(const struct delivery *delivery, const struct notify
         .flush_timeout_ms = flush->timeout_ms,
         .started_at = wire_time_to_ms(delivery->attempt.started_wall),
         .is_unanswered = result->is_unanswered,
+        .cause = result->cause,
+        .http_status = result->http_status,
         .was_cancelled = result->reason == SEND_REASON_CANCELED,
     };
     if (observer->failed && (attempt.is_unanswered || !attempt.was_cancelled))

@@ -185,6 +185,8 @@ struct notify_result {
     /* On failure, the error in Alertmanager's wording. On success, it is empty or a warning that
      * continues the word "sent", such as "as a substitute after the error: ...". */
     struct str error;
+    enum err_cause cause; /* This and http_status are those of the struct err of a failure. */
+    int http_status;
     struct str rejected_recipients; /* The addresses that did not get an email that others got. */
     const struct nflog_value *data; /* On success, receiver data for the log entry. */
     size_t data_count;
@@ -243,7 +245,9 @@ struct notify_failed_attempt {
     size_t alerts_count;
     int64_t flush_timeout_ms;
     wall_ms started_at;
-    bool is_unanswered; /* See struct notify_result. */
+    bool is_unanswered; /* See struct notify_result, also for the next two. */
+    enum err_cause cause;
+    int http_status;
     bool was_cancelled; /* Such an attempt is reported only if it is unanswered. */
 };
 

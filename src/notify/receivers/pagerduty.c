@@ -413,9 +413,12 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     const char *key_kind = uses_v1 ? "service" : "routing";
     if (event.key.n == 0 &&
         !send_read_file(attempt, uses_v1 ? config->service_key_file : config->routing_key_file,
-                        /*trim=*/true, &event.key, &err))
-        return send_fail(why, SEND_REASON_FILE_READ, "failed to read %s key from file: %s",
-                         key_kind, err.text);
+                        /*trim=*/true, &event.key, &err)) {
+        send_fail(why, SEND_REASON_FILE_READ, "failed to read %s key from file: %s", key_kind,
+                  err.text);
+        err_add_cause(&why->err, err.cause);
+        return SEND_FAIL;
+    }
 
     event.writer = send_object(attempt);
     if (uses_v1)

@@ -219,9 +219,11 @@ static enum send_outcome check_response(struct send_attempt *attempt,
     };
     if (!json_pick(attempt->arena, res->body, members, &err))
         return send_unreadable_json(why, res->body, &err);
-    return succeeded ? SEND_DONE
-                     : send_fail(why, SEND_REASON_CLIENT, "error response from Rocketchat: %.*s",
-                                 STR_ARG(error));
+    if (succeeded)
+        return SEND_DONE;
+    send_fail(why, SEND_REASON_CLIENT, "error response from Rocketchat: %.*s", STR_ARG(error));
+    err_add_cause(&why->err, ERR_CAUSE_SERVICE_REJECTED);
+    return SEND_FAIL;
 }
 
 /* Reads the token files once per configuration, as Alertmanager does. */

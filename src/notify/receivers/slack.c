@@ -414,9 +414,11 @@ static enum send_outcome check_json_response(struct send_attempt *attempt,
     };
     if (!json_pick(attempt->arena, res->body, members, &err))
         return send_unreadable_json(why, res->body, &err);
-    if (!succeeded)
-        return send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s",
-                         STR_ARG(error));
+    if (!succeeded) {
+        send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s", STR_ARG(error));
+        err_add_cause(&why->err, ERR_CAUSE_SERVICE_REJECTED);
+        return SEND_FAIL;
+    }
 
     if (attempt->state == REQUEST_NEW && follows_first_message(config) && timestamp.n > 0 &&
         channel.n > 0) {
@@ -436,8 +438,10 @@ static enum send_outcome check_response(struct send_attempt *attempt,
         return check_json_response(attempt, res, why);
     if (str_eq(res->body, STR("ok")))
         return SEND_DONE;
-    return send_fail(why, SEND_REASON_CLIENT, "received an error response from Slack: %.*s",
-                     STR_ARG(res->body));
+    send_fail(why, SEND_REASON_CLIENT, "received an error response from Slack: %.*s",
+              STR_ARG(res->body));
+    err_add_cause(&why->err, ERR_CAUSE_SERVICE_REJECTED);
+    return SEND_FAIL;
 }
 
 /* ---- Requests ---- */

@@ -329,8 +329,12 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
                             credentials->http, state->endpoint, state->body, &request, &err);
         step = is_signed ? AUTH_SEND_REQUEST : AUTH_FAILED;
     }
-    if (step != AUTH_SEND_REQUEST)
-        return send_retry(why, SEND_REASON_OTHER, "%s", err.text);
+    if (step != AUTH_SEND_REQUEST) {
+        send_retry(why, SEND_REASON_OTHER, "%s", err.text);
+        err_add_cause(&why->err, err.cause);
+        why->err.http_status = err.http_status;
+        return SEND_RETRY;
+    }
 
     *next = (struct send_request){ .method = request.method,
                                    .url = request.url,

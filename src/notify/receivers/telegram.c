@@ -110,8 +110,11 @@ static enum send_outcome check_response(struct send_attempt *attempt,
         { "parameters", .members = parameters, .lenient = true },
         { 0 },
     };
-    if (!json_pick(attempt->arena, res->body, members, &err))
-        return send_retry(why, SEND_REASON_OTHER, "telegram: %s", err.text);
+    if (!json_pick(attempt->arena, res->body, members, &err)) {
+        send_retry(why, SEND_REASON_OTHER, "telegram: %s", err.text);
+        err_add_cause(&why->err, ERR_CAUSE_SERVICE_REJECTED);
+        return SEND_RETRY;
+    }
 
     const bool is_rate_limited = retry_after.n > 0;
     if (num_parse_i64(retry_after, 10, &retry_after_s) && retry_after_s > 0 &&
@@ -125,9 +128,11 @@ static enum send_outcome check_response(struct send_attempt *attempt,
     else if (code > 0 && code < 1000)
         status = (int)code;
     const enum send_reason reason = send_status_reason(status);
-    return succeeded ? SEND_DONE
-                     : send_retry(why, reason, "telegram: %.*s (%lld)", STR_ARG(description),
-                                  (long long)code);
+    if (succeeded)
+        return SEND_DONE;
+    send_retry(why, reason, "telegram: %.*s (%lld)", STR_ARG(description), (long long)code);
+    err_add_cause(&why->err, ERR_CAUSE_SERVICE_REJECTED);
+    return SEND_RETRY;
 }
 
 /* Replaces *text with the contents of `file`, if that is set. */
@@ -138,6 +143,7 @@ static bool read_file(struct send_attempt *attempt, struct str file, struct str 
     if (file.n == 0 || send_read_file(attempt, file, /*trim=*/true, text, &err))
         return true;
     send_retry(why, SEND_REASON_OTHER, "could not read %.*s: %s", STR_ARG(file), err.text);
+    err_add_cause(&why->err, err.cause);
     return false;
 }
 

@@ -229,9 +229,11 @@ static enum send_outcome check_response(struct send_attempt *attempt,
     struct wechat_response response = { 0 };
     struct err err = { 0 };
 
-    if (res->status != 200)
-        return send_retry(why, send_status_reason(res->status), "unexpected status code %d",
-                          res->status);
+    if (res->status != 200) {
+        send_retry(why, send_status_reason(res->status), "unexpected status code %d", res->status);
+        why->err.http_status = res->status;
+        return SEND_RETRY;
+    }
     if (!parse_response(attempt, res->body, &response, &err))
         return send_retry(why, SEND_REASON_OTHER, "%s", err.text);
 

@@ -216,6 +216,8 @@ static void fail_job(struct sender_pool *pool, struct job *job, enum send_reason
                                     .reason = reason,
                                     .error = error,
                                     .is_unanswered = reason == SEND_REASON_OTHER };
+    if (reason == SEND_REASON_DEADLINE)
+        result.cause = ERR_CAUSE_TIMEOUT;
     if (job->report)
         job->report->error = arena_str(job->report->arena, error);
     finish_job(pool, job, &result);

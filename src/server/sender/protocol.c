@@ -67,6 +67,8 @@ enum {
     RESULT_REQUESTS,
     RESULT_UNANSWERED,
     RESULT_REJECTED_RECIPIENTS,
+    RESULT_CAUSE,
+    RESULT_HTTP_STATUS,
     RESULT_FIELDS
 };
 enum {
@@ -390,6 +392,8 @@ void sender_result_write(struct buf *out, const struct notify_result *result)
     pb_write_u64(out, RESULT_REQUESTS, result->requests);
     pb_write_bool(out, RESULT_UNANSWERED, result->is_unanswered);
     pb_write_str(out, RESULT_REJECTED_RECIPIENTS, result->rejected_recipients);
+    pb_write_u64(out, RESULT_CAUSE, result->cause);
+    pb_write_i64(out, RESULT_HTTP_STATUS, result->http_status);
 }
 
 bool sender_result_read(struct arena *arena, struct str message, struct notify_result *result)
@@ -401,7 +405,8 @@ bool sender_result_read(struct arena *arena, struct str message, struct notify_r
 
     const uint64_t outcome = pb_u64(&fields[RESULT_OUTCOME]);
     const uint64_t reason = pb_u64(&fields[RESULT_REASON]);
-    if (outcome < SEND_DONE || outcome > SEND_FAIL || reason >= SEND_REASONS)
+    const uint64_t cause = pb_u64(&fields[RESULT_CAUSE]);
+    if (outcome < SEND_DONE || outcome > SEND_FAIL || reason >= SEND_REASONS || cause >= ERR_CAUSES)
         return false;
 
     *result = (struct notify_result){
@@ -410,6 +415,8 @@ bool sender_result_read(struct arena *arena, struct str message, struct notify_r
         .reason = (enum send_reason)reason,
         .retry_after_ms = pb_i64(&fields[RESULT_RETRY_AFTER]),
         .error = fields[RESULT_ERROR].bytes,
+        .cause = (enum err_cause)cause,
+        .http_status = (int)pb_i64(&fields[RESULT_HTTP_STATUS]),
         .rejected_recipients = fields[RESULT_REJECTED_RECIPIENTS].bytes,
         .seconds = pb_f64(&fields[RESULT_SECONDS]),
         .requests = (uint32_t)pb_u64(&fields[RESULT_REQUESTS]),

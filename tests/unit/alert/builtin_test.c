@@ -423,23 +423,22 @@ static void critical_alert_resolves_when_only_this_replica_fails(void **state)
     assert_contains(summary, "(slack[0]: timeout)");
 }
 
-/* The word "payroll" stands for what another team must not learn. */
-static void delivery_error_names_the_cause_and_quotes_nothing(void **state)
+static void delivery_error_names_the_status_or_else_the_cause(void **state)
 {
     (void)state;
     static const struct {
-        const char *error, *summary;
+        enum err_cause cause;
+        int http_status;
+        const char *summary;
     } cases[] = {
-        { "channel \"#payroll\": unexpected status code 404: payroll timeout",
-          "x[0]: status code 404" },
-        { "dial tcp: lookup payroll.example: no such host", "x[0]: DNS lookup failed" },
-        { "send RCPT command: 550 payroll@example.com", "x[0]: rejected by the mail server" },
-        { "unexpected status code payroll", "x[0]: see the log for the error" },
-        { "unexpected status code ", "x[0]: see the log for the error" },
+        { ERR_CAUSE_TEMPLATE, 404, "x[0]: status code 404" },
+        { ERR_CAUSE_DNS, 0, "x[0]: DNS lookup failed" },
+        { ERR_CAUSE_MAIL_REJECTED, 0, "x[0]: rejected by the mail server" },
+        { ERR_CAUSE_NONE, 0, "x[0]: see the log for the error" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         const struct builtin_delivery_error summary =
-            builtin_delivery_error_of(STR("x[0]"), str_c(cases[i].error));
+            builtin_delivery_error_of(STR("x[0]"), cases[i].cause, cases[i].http_status);
         assert_string_equal(summary.text, cases[i].summary);
     }
 }
@@ -517,7 +516,7 @@ int main(void)
         TEST(differing_delivery_fires_after_15_minutes),
         TEST(failing_receiver_has_an_alert_until_its_warning_ends),
         TEST(critical_alert_resolves_when_only_this_replica_fails),
-        TEST(delivery_error_names_the_cause_and_quotes_nothing),
+        TEST(delivery_error_names_the_status_or_else_the_cause),
         TEST(receiver_beyond_the_limit_waits_for_an_alert_to_end),
         TEST(other_alertnames_are_not_builtin),
         TEST(exemption_from_limits_covers_8_kib_of_text),

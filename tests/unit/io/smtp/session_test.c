@@ -76,7 +76,7 @@ static void accepted_message_stays_delivered_after_a_disconnect(void **state)
     assert_false(session.result.delivered);
 
     exchange(&session, "250 ok\r\n", "QUIT\r\n");
-    smtp_session_abort(&session, STR("EOF"));
+    smtp_session_abort(&session, ERR_CAUSE_CLOSED, STR("EOF"));
     assert_true(session.result.delivered);
     assert_false(session.result.retry);
     smtp_session_deinit(&session);
@@ -113,7 +113,7 @@ static void confirmation_without_a_line_ending_counts(void **state)
         exchange(&session, "250 ok\r\n250 ok\r\n354 go\r\n",
                  "RCPT TO:<t@x>\r\nDATA\r\n..hi\r\n.\r\n");
         exchange(&session, rows[i].reply, "");
-        smtp_session_closed(&session, STR("EOF"));
+        smtp_session_closed(&session, ERR_CAUSE_CLOSED, STR("EOF"));
         assert_int_equal(session.result.delivered, rows[i].delivered);
         assert_int_equal(session.result.retry, !rows[i].delivered);
         smtp_session_deinit(&session);
