@@ -1,8 +1,16 @@
 /* Supervises an attempt from its start to its result.
  *
  * An attempt that has had no response for a peer timeout has stalled. It continues and may still
- * succeed, but the peers take their turn. While an attempt is open, the delivery's timer is in the
- * notifier's stall_timers heap. */
+ * succeed, but the peers take their turn.
+ *
+ * Invariants:
+ * - A1: While an attempt is open, its delivery is DELIVERY_SENDING and holds the notification. Only
+ *   the result ends an attempt, also after a cancellation or a withdrawal (E3 in notifier.c).
+ * - A2: During an attempt, the delivery's timer is armed only in the notifier's stall_timers heap.
+ *   It is never in that heap at another time.
+ * - A3: An attempt stalls at most once. From then on, no other delivery waits for it.
+ * - A4: A stall leads to a cancellation only if the attempt began before Alertmanager's send time.
+ * - A5: An attempt is withdrawn at most once. */
 #include "notify/pipeline/notifier_int.h"
 
 #include "base/minmax.h"
@@ -47,7 +55,7 @@ static void cancel_replaced_attempts(struct stage_call *call, const struct deliv
 void notify_attempt_start(struct stage_call *call, struct delivery *delivery)
 {
     struct notifier *notifier = call->notifier;
-    ASSERT(!timer_is_armed(&delivery->timer)); /* The timer moves to another heap. */
+    ASSERT(!timer_is_armed(&delivery->timer)); /* The timer moves to another heap (A2). */
     cancel_replaced_attempts(call, delivery);
     notify_turn_clear_failure(notifier, delivery->key_hash);
 
@@ -89,7 +97,7 @@ static void on_stall_timer(struct stage_call *call, struct delivery *delivery)
             timer_arm(timers, &delivery->timer, mono_add(call->now, TURN_DELAY_MS_MAX));
             return;
         }
-        delivery->attempt.stalled = true;
+        delivery->attempt.stalled = true; /* A3 */
         log_stall_change(call, delivery, NOTIFY_NOTICE_STALLED);
         notify_turn_failed(call, delivery);
         notify_wake_deliveries(call->notifier, delivery->key_hash);
@@ -97,7 +105,7 @@ static void on_stall_timer(struct stage_call *call, struct delivery *delivery)
 
     /* A stalled attempt that began before the end of the peer wait is cancelled after that end, so
      * that the regular attempt can start. Otherwise a brief hang of the receiver could use up the
-     * attempts of all replicas. */
+     * attempts of all replicas (A4). */
     if (!notify_attempt_was_early(delivery) || delivery->attempt.superseded ||
         delivery->flush->state == FLUSH_ABANDONED)
         return;
@@ -110,7 +118,7 @@ static void on_stall_timer(struct stage_call *call, struct delivery *delivery)
 
 void notify_attempt_step(struct stage_call *call, struct delivery *delivery)
 {
-    ASSERT(delivery->state == DELIVERY_SENDING && delivery->notification);
+    ASSERT(delivery->state == DELIVERY_SENDING && delivery->notification); /* A1 */
 
     /* The timer is no longer armed once it has fired. */
     if (!timer_is_armed(&delivery->timer))
@@ -121,7 +129,7 @@ void notify_attempt_step(struct stage_call *call, struct delivery *delivery)
      * and logged as usual. */
     if (!delivery->attempt.superseded && delivery->needs_dedup &&
         notify_is_superseded(call, delivery)) {
-        delivery->attempt.superseded = true;
+        delivery->attempt.superseded = true; /* A5 */
         notify_out_add(call->out, NOTIFY_WITHDRAW)->attempt.id = delivery->attempt.id;
     }
 }
@@ -129,8 +137,8 @@ void notify_attempt_step(struct stage_call *call, struct delivery *delivery)
 void notify_attempt_end(struct stage_call *call, struct delivery *delivery,
                         const struct notify_result *result)
 {
-    ASSERT(delivery->state == DELIVERY_SENDING && delivery->notification);
-    timer_disarm(&call->notifier->stall_timers, &delivery->timer);
+    ASSERT(delivery->state == DELIVERY_SENDING && delivery->notification); /* A1 */
+    timer_disarm(&call->notifier->stall_timers, &delivery->timer);         /* A2 */
     notify_delivery_set_state(delivery,
                               result->outcome == SEND_DONE ? DELIVERY_RECORDING : DELIVERY_WAITING);
     delivery->attempt.rejected = result->outcome == SEND_FAIL;

@@ -2,8 +2,16 @@
  * status of each peer, broadcasts this replica's own, and applies rules 1 to 4 of
  * docs/developers/formats/sender-order.md. Rule 5 is in attempt.c.
  *
- * Whatever peers report, notify_turn_time() is bounded by the time at which Alertmanager would
- * send. A wrong or missing status can therefore cause a duplicate or a short delay, but no loss. */
+ * Invariants, of which notify_turn_check() verifies O2 to O4:
+ * - O1: Whatever peers report, notify_turn_time() is at most TURN_DELAY_MS_MAX after Alertmanager's
+ *   send time or the time of a retry, and one peer timeout more behind a peer's queue. A wrong or
+ *   missing status can therefore cause a duplicate or a short delay, but no loss.
+ * - O2: The table has at most POSITION_MAX + 1 members, so a set of them fits into a bit mask.
+ * - O3: The state of a peer equals observed_state(). Every change to it wakes all deliveries.
+ * - O4: Only another member can have a known state. While one has, this replica's regular statuses
+ *   are scheduled, because only they find a peer that has become unresponsive.
+ * - O5: A delivery's sets of peers are indexes into one generation of the table. They are cleared
+ *   before its turn is computed with another. */
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "notify/pipeline/notifier_int.h"
@@ -91,14 +99,12 @@ void notify_turn_deinit(struct sender_order *order)
 
 void notify_turn_check(const struct sender_order *order)
 {
-    ASSERT(order->peers_count <= POSITION_MAX + 1);
+    ASSERT(order->peers_count <= POSITION_MAX + 1); /* O2 */
     for (size_t i = 0; i < order->peers_count; i++) {
         const struct sender_peer *peer = &order->peers[i];
-        ASSERT(peer->state == observed_state(peer));
-
-        /* Only this replica's regular statuses find a peer that has become unresponsive. */
+        ASSERT(peer->state == observed_state(peer)); /* O3 */
         if (peer->state != SENDER_PEER_UNKNOWN)
-            ASSERT(i != order->position && mono_before(order->regular_at, MONO_NEVER));
+            ASSERT(i != order->position && mono_before(order->regular_at, MONO_NEVER)); /* O4 */
     }
 }
 
@@ -362,7 +368,7 @@ static struct peer_reports observe_peers(const struct stage_call *call, struct d
     struct delivery_turn *turn = &delivery->turn;
     struct peer_reports reports = { 0 };
 
-    /* The bits are indexes of peers, which a change of membership invalidates. */
+    /* The bits are indexes of peers, which a change of membership invalidates (O5). */
     if (turn->generation != order->generation)
         turn->failed_peers = turn->busy_peers = 0;
     turn->generation = order->generation;
@@ -452,7 +458,7 @@ mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery)
     if (delivery->attempt.number > 0)
         due = mono_max(due, delivery->load->paused_until);
 
-    /* Rule 4: the delay beyond Alertmanager's schedule is bounded. */
+    /* Rule 4: the delay beyond Alertmanager's schedule is bounded (O1). */
     mono_ms deadline = mono_add(mono_max(due, notify_scheduled_time(delivery)), TURN_DELAY_MS_MAX);
     if (reports.has_queue)
         deadline = mono_add(deadline, options->peer_timeout_ms);
