@@ -1,258 +1,633 @@
 /* Tests chunk segment files: their format, file boundaries, corruption, and page eviction during
- * scans. */
+ * scans.
+ *
+ * The expected bytes and offsets are calculated from docs/developers/formats/tsdb.md. A file has a
+ * header of 8 bytes. A chunk has its length, its encoding, its data and a checksum, which is 6
+ * bytes more than its data if that is shorter than 128 bytes. */
 #include "unit/tsdb/block/fixture.h"
 
 #include "base/wire/crc.h"
 #include "tsdb/block/segments.h"
 
-#define HEADER "85bd40dd 01 000000 "
+#define BLOCK  STR("b")
+#define HEADER "85bd40dd 01 000000 " /* The magic number, the version and padding. */
 
-/* Returns the bytes of `head` and `summed`, followed by the CRC-32C of `summed`. */
-static struct str segment_of(const char *head, const char *summed)
+enum { HEADER_BYTES = 8, CHUNKS_MAX = 8 };
+
+static uint64_t chunk_ref(uint64_t file_index, uint64_t offset)
 {
-    const struct str bytes = bytes_of(summed);
-    return bytes_of(text_of("%s %s %08x", head, summed, crc32c(0, bytes.p, bytes.n)).p);
+    return file_index << 32 | offset;
 }
 
-/* Writes series whose chunks have the given sizes, such as "2 3|4", and reads them back. Appends
- * "file:offset" for each chunk. */
-static bool write_series(uint64_t limit_bytes, const char *series, struct buf *places)
+/* Returns the contents of a file with one short chunk. */
+static struct str segment_with_chunk(unsigned encoding, const char *data)
 {
-    static const char text[200] = "abcdefghij";
-    struct segments_writer x;
-    struct segments_reader r;
-    struct chunk_bytes v[8], got;
-    uint64_t refs[8], bytes = 0;
-    size_t n = 0;
-    reset_directory("b");
-    bool ok = segments_writer_open(&x, w.fs, STR("b"), &w.err);
-    assert_int_equal(x.limit_bytes, 512 << 20);
-    x.limit_bytes = limit_bytes;
-    for (struct str rest = str_c(series), one, size; ok && str_split(&rest, '|', &one);) {
-        const size_t from = n;
-        for (; next_fragment(&one, ' ', &size); n++)
-            v[n] = (struct chunk_bytes){ (uint8_t)(n + 1), { text, (size_t)integer(size) } };
-        ok = segments_write(&x, v + from, n - from, refs + from, &w.err);
+    const struct str body = text_of("%c%s", (char)encoding, data);
+    const uint32_t checksum = crc32c(0, body.p, body.n);
+    return bytes_of(text_of(HEADER "%02zx %s %08x", strlen(data), hex_of(body), checksum).p);
+}
+
+/* ---- Writing ---- */
+
+struct test_series {
+    size_t chunks_count;
+    size_t chunk_sizes[CHUNKS_MAX];
+};
+
+struct written_block {
+    struct chunk_bytes chunks[CHUNKS_MAX];
+    uint64_t refs[CHUNKS_MAX];
+    size_t chunks_count, files_count;
+};
+
+/* The chunks of a block have the encodings 1, 2, 3 and so on, and their data begins with "abc". */
+static bool write_series(struct segments_writer *writer, const struct test_series *series,
+                         struct written_block *block)
+{
+    static const char data[200] = "abcdefghij";
+    const size_t first = block->chunks_count;
+    for (size_t i = 0; i < series->chunks_count; i++) {
+        block->chunks[first + i].encoding = (uint8_t)(first + i + 1);
+        block->chunks[first + i].bytes = str_of(data, series->chunk_sizes[i]);
     }
-    ok = ok && segments_writer_finish(&x, &w.err);
-    assert_true(!ok || !x.fs);
-    segments_writer_abandon(&x);
-    if (!ok || !segments_open(&r, w.fs, STR("b"), &w.err))
+    block->chunks_count += series->chunks_count;
+    return segments_write(writer, &block->chunks[first], series->chunks_count, &block->refs[first],
+                          &w.err);
+}
+
+/* Checks that the files have the written chunks and nothing else, and counts the files. */
+static bool read_back(struct written_block *block)
+{
+    struct segments_reader reader;
+    if (!segments_open(&reader, w.fs, BLOCK, &w.err))
         return false;
-    for (size_t i = 0; i < n; i++) {
-        assert_true(segments_chunk(&r, refs[i], &got, &w.err) && got.encoding == i + 1 &&
-                    str_eq(got.bytes, v[i].bytes));
-        buf_printf(places, "%u:%u ", (unsigned)(refs[i] >> 32), (unsigned)refs[i]);
-        bytes += segments_chunk_bytes(&got);
+    block->files_count = reader.files_count;
+
+    uint64_t total_bytes = HEADER_BYTES * reader.files_count;
+    for (size_t i = 0; i < block->chunks_count; i++) {
+        struct chunk_bytes chunk;
+        assert_true(segments_chunk(&reader, block->refs[i], &chunk, &w.err));
+        assert_int_equal(chunk.encoding, block->chunks[i].encoding);
+        assert_bytes(chunk.bytes, block->chunks[i].bytes);
+        total_bytes += segments_chunk_bytes(&chunk);
     }
-    assert_int_equal(r.bytes, bytes + 8 * r.files_count);
-    buf_printf(places, "in %zu", r.files_count);
-    segments_close(&r);
-    assert_null(r.files);
+    assert_int_equal(reader.bytes, total_bytes);
+
+    segments_close(&reader);
+    assert_null(reader.files);
     return true;
 }
 
-/* `series` lists chunk sizes, with "|" between series. `places` has "file:offset" for each chunk,
- * and the number of files. The file header has 8 bytes. A chunk has 6 bytes of overhead, but the
- * size estimate assumes 10. */
-static void series_stays_in_one_chunk_segment_file_where_it_fits(void **state)
+/* Writes a new block with this limit on the size of a file, and reads it back. Returns false after
+ * an I/O error. */
+static bool write_block(const struct test_series *series, size_t series_count, uint64_t limit_bytes,
+                        struct written_block *block)
 {
-    (void)state;
-    static const struct {
-        uint64_t limit_bytes;
-        const char *series, *places;
-    } cases[] = {
-        { 40, "", "in 0" },
-        { 40, "2|2 2", "0:8 0:16 0:24 in 1" },
-        { 39, "2|2 2", "0:8 1:8 1:16 in 2" },
-        { 28, "2 2 2", "0:8 0:16 1:8 in 2" },
-        { 27, "2 2 2", "0:8 1:8 2:8 in 3" },
-        { 20, "128||200|0", "0:8 1:8 2:8 in 3" },
-        { 999, "127 128 0", "0:8 0:141 0:276 in 1" },
-    };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct buf places = { 0 };
-        assert_true(write_series(cases[i].limit_bytes, cases[i].series, &places));
-        assert_string_equal(taken(&places), cases[i].places);
-    }
+    *block = (struct written_block){ 0 };
+    reset_directory("b");
+    struct segments_writer writer;
+    bool ok = segments_writer_open(&writer, w.fs, BLOCK, &w.err);
+    assert_int_equal(writer.limit_bytes, 512 << 20);
+    writer.limit_bytes = limit_bytes;
+
+    for (size_t i = 0; ok && i < series_count; i++)
+        ok = write_series(&writer, &series[i], block);
+    ok = ok && segments_writer_finish(&writer, &w.err);
+    if (ok)
+        assert_null(writer.fs);
+    segments_writer_abandon(&writer);
+    return ok && read_back(block);
 }
 
-/* Chunks of 2 and 3 bytes need two files with a limit of 20 bytes. After a crash, each file still
- * has the header and its chunk: length, encoding, data and checksum. */
-static void chunk_segment_files_are_numbered_and_durable(void **state)
+static void block_without_series_has_no_file(void **state)
 {
     (void)state;
-    assert_true(write_series(/*limit_bytes=*/20, "2|3", &w.forgotten));
-    assert_true(w.fs->sync_dir(w.fs, STR("b"), &w.err) && w.fs->sync_dir(w.fs, STR("."), &w.err));
+    struct written_block block;
+
+    assert_true(write_block(/*series=*/NULL, /*series_count=*/0, /*limit_bytes=*/40, &block));
+
+    assert_int_equal(block.files_count, 0);
+}
+
+/* The writer estimates a chunk as its data and 10 bytes. The first series ends at offset 16, so it
+ * expects the second to end at 40. */
+static const struct test_series two_series[] = {
+    { .chunks_count = 1, .chunk_sizes = { 2 } },
+    { .chunks_count = 2, .chunk_sizes = { 2, 2 } },
+};
+
+static void series_that_fits_stays_in_the_current_file(void **state)
+{
+    (void)state;
+    struct written_block block;
+
+    assert_true(write_block(two_series, ARRAY_LEN(two_series), /*limit_bytes=*/40, &block));
+
+    assert_int_equal(block.files_count, 1);
+    assert_int_equal(block.refs[0], chunk_ref(0, 8));
+    assert_int_equal(block.refs[1], chunk_ref(0, 16));
+    assert_int_equal(block.refs[2], chunk_ref(0, 24));
+}
+
+static void series_that_does_not_fit_starts_a_new_file(void **state)
+{
+    (void)state;
+    struct written_block block;
+
+    assert_true(write_block(two_series, ARRAY_LEN(two_series), /*limit_bytes=*/39, &block));
+
+    assert_int_equal(block.files_count, 2);
+    assert_int_equal(block.refs[0], chunk_ref(0, 8));
+    assert_int_equal(block.refs[1], chunk_ref(1, 8));
+    assert_int_equal(block.refs[2], chunk_ref(1, 16));
+}
+
+/* The writer expects the second chunk to end at offset 28. */
+static const struct test_series long_series[] = { { .chunks_count = 3,
+                                                    .chunk_sizes = { 2, 2, 2 } } };
+
+static void series_larger_than_a_file_is_split(void **state)
+{
+    (void)state;
+    struct written_block block;
+
+    assert_true(write_block(long_series, ARRAY_LEN(long_series), /*limit_bytes=*/28, &block));
+
+    assert_int_equal(block.files_count, 2);
+    assert_int_equal(block.refs[0], chunk_ref(0, 8));
+    assert_int_equal(block.refs[1], chunk_ref(0, 16));
+    assert_int_equal(block.refs[2], chunk_ref(1, 8));
+}
+
+static void chunk_that_does_not_fit_starts_a_new_file(void **state)
+{
+    (void)state;
+    struct written_block block;
+
+    assert_true(write_block(long_series, ARRAY_LEN(long_series), /*limit_bytes=*/27, &block));
+
+    assert_int_equal(block.files_count, 3);
+    assert_int_equal(block.refs[0], chunk_ref(0, 8));
+    assert_int_equal(block.refs[1], chunk_ref(1, 8));
+    assert_int_equal(block.refs[2], chunk_ref(2, 8));
+}
+
+static void chunk_larger_than_the_limit_gets_its_own_file(void **state)
+{
+    (void)state;
+    const struct test_series series[] = {
+        { .chunks_count = 1, .chunk_sizes = { 128 } },
+        { .chunks_count = 0 },
+        { .chunks_count = 1, .chunk_sizes = { 200 } },
+        { .chunks_count = 1, .chunk_sizes = { 0 } },
+    };
+    struct written_block block;
+
+    assert_true(write_block(series, ARRAY_LEN(series), /*limit_bytes=*/20, &block));
+
+    assert_int_equal(block.files_count, 3);
+    assert_int_equal(block.refs[0], chunk_ref(0, 8));
+    assert_int_equal(block.refs[1], chunk_ref(1, 8));
+    assert_int_equal(block.refs[2], chunk_ref(2, 8));
+}
+
+static void chunk_length_of_128_takes_a_second_byte(void **state)
+{
+    (void)state;
+    const struct test_series series[] = { { .chunks_count = 3, .chunk_sizes = { 127, 128, 0 } } };
+    struct written_block block;
+
+    assert_true(write_block(series, ARRAY_LEN(series), /*limit_bytes=*/999, &block));
+
+    assert_int_equal(block.files_count, 1);
+    assert_int_equal(block.refs[0], chunk_ref(0, 8));
+    assert_int_equal(block.refs[1], chunk_ref(0, 141));
+    assert_int_equal(block.refs[2], chunk_ref(0, 276));
+}
+
+static void finished_files_are_numbered_and_survive_a_crash(void **state)
+{
+    (void)state;
+    const struct test_series series[] = {
+        { .chunks_count = 1, .chunk_sizes = { 2 } },
+        { .chunks_count = 1, .chunk_sizes = { 3 } },
+    };
+    struct written_block block;
+    assert_true(write_block(series, ARRAY_LEN(series), /*limit_bytes=*/20, &block));
+    assert_true(w.fs->sync_dir(w.fs, BLOCK, &w.err));
+    assert_true(w.fs->sync_dir(w.fs, STR("."), &w.err));
+
     memfs_crash(w.disk, NULL);
+
     assert_string_equal(listing("b/chunks"), "000001 000002 ");
-    assert_bytes(file(STR("b/chunks/000001")), segment_of(HEADER "02", "01 'ab'"));
-    assert_bytes(file(STR("b/chunks/000002")), segment_of(HEADER "03", "02 'abc'"));
+    assert_bytes(file(STR("b/chunks/000001")), segment_with_chunk(/*encoding=*/1, "ab"));
+    assert_bytes(file(STR("b/chunks/000002")), segment_with_chunk(/*encoding=*/2, "abc"));
 }
 
 static bool write_three_files(void)
 {
-    return write_series(/*limit_bytes=*/20, "2|2 2", &w.forgotten);
+    struct written_block block;
+    return write_block(two_series, ARRAY_LEN(two_series), /*limit_bytes=*/20, &block);
 }
 
-static void chunk_segment_io_errors_are_reported(void **state)
+static void every_failed_file_system_call_is_reported(void **state)
 {
     (void)state;
+    const size_t file_calls = 3 * 3;           /* Three for each file. */
+    const size_t write_calls = 2 + file_calls; /* The directory is created and synced. */
+    const size_t read_calls = 1 + file_calls;  /* The directory is listed. */
 
-    /* Writing takes two directory calls and three calls per file. Reading takes one listing and
-     * three calls per file. */
-    assert_int_equal(check_each_fault_is_reported(write_three_files), 2 + 3 * 3 + 1 + 3 * 3);
-
-    /* A chunk that overflows the buffer reports the write error at once. */
-    struct segments_writer x;
-    const struct chunk_bytes large = {
-        1, { arena_alloc(&w.arena, FILE_OUT_BUFFER), FILE_OUT_BUFFER }
-    };
-    assert_true(segments_writer_open(&x, w.fs, STR("b"), &w.err));
-    w.calls_to_fault = 2;
-    assert_rejected(segments_write(&x, &large, 1, &(uint64_t){ 0 }, &w.err), ERR_IO, "fault");
-    segments_writer_abandon(&x);
+    assert_int_equal(check_each_fault_is_reported(write_three_files), write_calls + read_calls);
 }
 
-static void chunk_segment_needs_header_and_other_files_are_ignored(void **state)
+static void chunk_larger_than_the_buffer_reports_a_write_error_at_once(void **state)
 {
     (void)state;
-    static const char *const cases[][2] = {
+    const struct str data = str_of(arena_alloc(&w.arena, FILE_OUT_BUFFER), FILE_OUT_BUFFER);
+    const struct chunk_bytes chunk = { .encoding = 1, .bytes = data };
+    struct segments_writer writer;
+    uint64_t ref;
+    reset_directory("b");
+    assert_true(segments_writer_open(&writer, w.fs, BLOCK, &w.err));
+
+    w.calls_to_fault = 2; /* The first call creates the file. */
+
+    assert_rejected(segments_write(&writer, &chunk, 1, &ref, &w.err), ERR_IO, "fault");
+    segments_writer_abandon(&writer);
+}
+
+/* ---- Opening ---- */
+
+static void put_first_and_third_file(void)
+{
+    memfs_put(w.disk, STR("b/chunks/000001"), bytes_of(HEADER));
+    memfs_put(w.disk, STR("b/chunks/000003"), bytes_of(HEADER));
+}
+
+static void file_whose_name_is_not_a_number_is_ignored(void **state)
+{
+    (void)state;
+    struct segments_reader reader;
+    put_first_and_third_file();
+    memfs_put(w.disk, STR("b/chunks/000001.tmp"), STR("x"));
+
+    assert_true(segments_open(&reader, w.fs, BLOCK, &w.err));
+
+    assert_int_equal(reader.files_count, 2);
+    segments_close(&reader);
+}
+
+static void file_with_an_invalid_header_is_rejected(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *header, *error;
+    } cases[] = {
         { "85bd40dd 01 0000", "b/chunks/000002: invalid segment header: invalid size" },
         { "85bd40de 01 000000", "b/chunks/000002: invalid magic number 85bd40de" },
         { "85bd40dd 02 000000", "b/chunks/000002: invalid chunk format version 2" },
     };
-    struct segments_reader r;
-    memfs_put(w.disk, STR("b/chunks/000001"), bytes_of(HEADER));
-    memfs_put(w.disk, STR("b/chunks/000001.tmp"), STR("x"));
-    memfs_put(w.disk, STR("b/chunks/000003"), bytes_of(HEADER));
-    assert_true(segments_open(&r, w.fs, STR("b"), &w.err) && r.files_count == 2);
-    segments_close(&r);
+    put_first_and_third_file();
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        memfs_put(w.disk, STR("b/chunks/000002"), bytes_of(cases[i][0]));
-        assert_rejected(segments_open(&r, w.fs, STR("b"), &w.err), ERR_CORRUPT, cases[i][1]);
+        struct segments_reader reader;
+        memfs_put(w.disk, STR("b/chunks/000002"), bytes_of(cases[i].header));
+        assert_rejected(segments_open(&reader, w.fs, BLOCK, &w.err), ERR_CORRUPT, cases[i].error);
     }
 }
 
-static size_t names_listed;
+static size_t missing_files_count;
 
-static bool list_many(struct fs *fs, struct str path, struct buf *out, struct err *err)
+static bool list_missing_files(struct fs *fs, struct str path, struct buf *out, struct err *err)
 {
     (void)fs, (void)path, (void)err;
-    for (size_t i = 0; i < names_listed; i++)
-        buf_append(out, "1", 2);
+    for (size_t i = 0; i < missing_files_count; i++)
+        buf_append(out, "1", sizeof "1");
     return true;
 }
 
-/* The directory lists files that do not exist. ERR_NOT_FOUND therefore shows that SEGMENTS_MAX
- * names passed the limit. */
-static void chunk_segment_file_count_is_limited(void **state)
+static void block_with_too_many_files_is_rejected(void **state)
 {
     (void)state;
-    struct segments_reader r;
-    w.fs->list = list_many;
-    names_listed = SEGMENTS_MAX;
-    assert_false(segments_open(&r, w.fs, STR("b"), &w.err));
+    struct segments_reader reader;
+    w.fs->list = list_missing_files;
+
+    /* At the limit, the reader goes on to open the first file. */
+    missing_files_count = SEGMENTS_MAX;
+    assert_false(segments_open(&reader, w.fs, BLOCK, &w.err));
     assert_int_equal(w.err.code, ERR_NOT_FOUND);
-    names_listed++;
-    assert_rejected(segments_open(&r, w.fs, STR("b"), &w.err), ERR_LIMIT, "b: 100001 chunk files");
+
+    missing_files_count = SEGMENTS_MAX + 1;
+    assert_rejected(segments_open(&reader, w.fs, BLOCK, &w.err), ERR_LIMIT,
+                    "b: 100001 chunk files");
 }
 
-static bool fetch(void *arg, size_t file_index, uint64_t at, uint64_t n, struct err *err)
+/* ---- Reading a chunk ---- */
+
+#define FIRST_CHUNK chunk_ref(1, HEADER_BYTES)
+#define TOO_SHORT   "segment doesn't include enough bytes to read the chunk"
+
+/* The reader fetches the longest possible length field, and then the chunk with such a field. */
+enum { LENGTH_BYTES_MAX = 5, OVERHEAD_BYTES_MAX = 10 };
+
+struct chunk_read {
+    bool ok;
+    struct chunk_bytes chunk;
+    size_t fetches;
+    uint64_t last_fetch_bytes;
+};
+
+static bool record_fetch(void *arg, size_t file_index, uint64_t offset, uint64_t bytes,
+                         struct err *err)
 {
-    buf_printf(arg, "%zu:%u+%u ", file_index, (unsigned)at, (unsigned)n);
+    struct chunk_read *result = arg;
+    assert_int_equal(chunk_ref(file_index, offset), FIRST_CHUNK);
+    if (result->fetches == 0)
+        assert_int_equal(bytes, LENGTH_BYTES_MAX);
+    result->fetches++;
+    result->last_fetch_bytes = bytes;
     return is_sound(err);
 }
 
-/* Reads a chunk from the second of two files. Returns the fetched ranges and the result as text. */
-static const char *chunk_at(struct str bytes, uint64_t ref)
+/* Reads from a block in object storage that has two files, of which `segment` is the second. */
+static struct chunk_read read_chunk(struct str segment, uint64_t ref)
 {
-    struct buf b = { 0 };
-    struct file_map files[2] = { [1].map = { (const uint8_t *)bytes.p, bytes.n } };
-    const struct segments_reader r = {
-        .files = files, .files_count = 2, .fetch = fetch, .fetch_arg = &b
+    struct chunk_read result = { 0 };
+    struct file_map files[2] = { [1].map = { (const uint8_t *)segment.p, segment.n } };
+    const struct segments_reader reader = {
+        .files = files, .files_count = 2, .fetch = record_fetch, .fetch_arg = &result
     };
-    struct chunk_bytes c;
-    if (segments_chunk(&r, (UINT64_C(1) << 32) + ref, &c, &w.err))
-        buf_printf(&b, "%u %.*s", c.encoding, STR_ARG(c.bytes));
-    else
-        buf_printf(&b, "%s%s", w.err.code == ERR_CORRUPT ? "corrupt: " : "", w.err.text);
-    return taken(&b);
+    result.ok = segments_chunk(&reader, ref, &result.chunk, &w.err);
+    return result;
 }
 
-#define TOO_SHORT "corrupt: segment doesn't include enough bytes to read the chunk"
-
-/* The segment has one chunk at offset 8, with encoding 1 and the data "ab". A result lists the
- * fetches as "file:offset+length", first for the size field and then for the chunk, followed by the
- * chunk or the error. */
-static void chunk_is_fetched_and_bounds_and_checksum_verified(void **state)
+static void expect_chunk_is_read(unsigned encoding, const char *data)
 {
-    (void)state;
-    const struct str good = segment_of(HEADER "02", "01 'ab'"), wrong = corrupted(good, 10);
-    assert_string_equal(chunk_at(good, 8), "1:8+5 1:8+12 1 ab");
-    assert_string_equal(chunk_at(segment_of(HEADER "00", "03"), 8), "1:8+5 1:8+10 3 ");
-    assert_string_equal(chunk_at(good, UINT64_C(1) << 32), "corrupt: chunk segment 2 out of range");
-    assert_string_equal(chunk_at(good, 7), TOO_SHORT " size data field");
-    assert_string_equal(chunk_at(str_sub(good, 0, 12), 8), TOO_SHORT " size data field");
-    assert_string_equal(chunk_at(str_sub(good, 0, 13), 8), "1:8+5 1:8+12 " TOO_SHORT);
-    assert_string_equal(chunk_at(str_sub(good, 0, 15), 8), "1:8+5 1:8+12 " TOO_SHORT);
-    assert_string_equal(chunk_at(bytes_of(HEADER "ffffffffffffffffffffffffffffffff"), 8),
-                        "1:8+5 " TOO_SHORT);
-    assert_string_equal(chunk_at(wrong, 8),
-                        text_of("1:8+5 1:8+12 corrupt: checksum mismatch expected:%x, actual:%x",
-                                get_be32(good.p + 12), crc32c(0, wrong.p + 9, 3))
-                            .p);
-    w.calls_to_fault = 1;
-    assert_string_equal(chunk_at(good, 8), "1:8+5 fault");
-    w.calls_to_fault = 2;
-    assert_string_equal(chunk_at(good, 8), "1:8+5 1:8+12 fault");
+    const struct chunk_read result = read_chunk(segment_with_chunk(encoding, data), FIRST_CHUNK);
+    assert_true(result.ok);
+    assert_int_equal(result.chunk.encoding, encoding);
+    assert_text(result.chunk.bytes, data);
+    assert_int_equal(result.fetches, 2);
+    assert_int_equal(result.last_fetch_bytes, strlen(data) + OVERHEAD_BYTES_MAX);
 }
 
-/* `places` are the positions of a scan as "file:offset", and `forgotten` the evicted ranges as
- * "offset+length". Eviction starts once the scan has advanced by trail_bytes, or 1 MiB if that is
- * 0. Positions are relative to 256 KiB, because each eviction starts that much earlier. The second
- * file ends at 150. */
-static void only_long_chunk_scans_evict_mapped_pages(void **state)
+static void expect_corrupt(struct chunk_read result, size_t fetches, const char *error)
+{
+    assert_rejected(result.ok, ERR_CORRUPT, error);
+    assert_int_equal(result.fetches, fetches);
+}
+
+static void chunk_is_fetched_after_its_length(void **state)
 {
     (void)state;
-    enum { BASE = 262144 };
-    static const struct {
-        size_t trail_bytes;
-        const char *places, *forgotten;
-    } cases[] = {
-        { 100, "", "" },
-        { 100, "0:10 0:109", "" },
-        { 100, "0:10 0:110 0:209", "10+262244 110+262243 " },
-        { 100, "0:10 0:110 0:110 0:210 0:5 0:50", "10+262244 110+262244 210+262144 " },
-        { 100, "0:10 1:60 1:200 0:300", "60+262234 200+262094 " },
-        { 100, "0:10 0:110 1:120", "10+262244 110+262144 " },
-        { 0, "0:0 0:1048575", "" },
-        { 0, "0:0 0:1048576", "0+1310720 1048576+262144 " },
-    };
-    struct file_map files[] = { { .fs = w.fs, .map.n = 1 << 30 },
-                                { .fs = w.fs, .map.n = BASE + 150 } };
-    const struct segments_reader r = { .files = files, .files_count = 2 };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct segments_scan s = { .trail_bytes = cases[i].trail_bytes };
-        for (struct str rest = str_c(cases[i].places), one; next_fragment(&rest, ' ', &one);)
-            segments_scan_at(&r, &s,
-                             (uint64_t)(one.p[0] - '0') << 32 |
-                                 (uint64_t)(BASE + integer(str_from(one, 2))));
-        segments_scan_end(&r, &s);
-        assert_string_equal(taken(&w.forgotten), cases[i].forgotten);
+    expect_chunk_is_read(/*encoding=*/1, "ab");
+    expect_chunk_is_read(/*encoding=*/3, "");
+}
+
+static void reference_outside_the_chunks_is_rejected_without_a_fetch(void **state)
+{
+    (void)state;
+    const struct str segment = segment_with_chunk(/*encoding=*/1, "ab");
+    const uint64_t in_third_file = chunk_ref(2, 0);
+    const uint64_t in_header = FIRST_CHUNK - 1;
+
+    expect_corrupt(read_chunk(segment, in_third_file), /*fetches=*/0,
+                   "chunk segment 2 out of range");
+    expect_corrupt(read_chunk(segment, in_header), /*fetches=*/0, TOO_SHORT " size data field");
+}
+
+static void truncated_chunk_is_rejected(void **state)
+{
+    (void)state;
+    const struct str segment = segment_with_chunk(/*encoding=*/1, "ab");
+    const struct str within_length = str_sub(segment, 0, HEADER_BYTES + LENGTH_BYTES_MAX - 1);
+    const struct str after_length = str_sub(segment, 0, HEADER_BYTES + LENGTH_BYTES_MAX);
+    const struct str within_checksum = str_sub(segment, 0, segment.n - 1);
+
+    expect_corrupt(read_chunk(within_length, FIRST_CHUNK), /*fetches=*/0,
+                   TOO_SHORT " size data field");
+    expect_corrupt(read_chunk(after_length, FIRST_CHUNK), /*fetches=*/2, TOO_SHORT);
+    expect_corrupt(read_chunk(within_checksum, FIRST_CHUNK), /*fetches=*/2, TOO_SHORT);
+    assert_int_equal(read_chunk(after_length, FIRST_CHUNK).last_fetch_bytes,
+                     strlen("ab") + OVERHEAD_BYTES_MAX);
+}
+
+static void chunk_with_an_unterminated_length_is_rejected(void **state)
+{
+    (void)state;
+    const struct str segment = bytes_of(HEADER "ffffffffffffffffffffffffffffffff");
+
+    expect_corrupt(read_chunk(segment, FIRST_CHUNK), /*fetches=*/1, TOO_SHORT);
+}
+
+static void chunk_with_damaged_data_fails_its_checksum(void **state)
+{
+    (void)state;
+    enum { ENCODING_AT = 9, DATA_AT = 10, CHECKSUM_AT = 12 };
+    const struct str segment = corrupted(segment_with_chunk(/*encoding=*/1, "ab"), DATA_AT);
+    const uint32_t stored = get_be32(segment.p + CHECKSUM_AT);
+    const uint32_t actual = crc32c(0, segment.p + ENCODING_AT, CHECKSUM_AT - ENCODING_AT);
+
+    expect_corrupt(read_chunk(segment, FIRST_CHUNK), /*fetches=*/2,
+                   text_of("checksum mismatch expected:%x, actual:%x", stored, actual).p);
+}
+
+static void failed_fetch_ends_the_read_with_its_error(void **state)
+{
+    (void)state;
+    const struct str segment = segment_with_chunk(/*encoding=*/1, "ab");
+
+    for (size_t failing_fetch = 1; failing_fetch <= 2; failing_fetch++) {
+        w.calls_to_fault = failing_fetch;
+        const struct chunk_read result = read_chunk(segment, FIRST_CHUNK);
+        assert_rejected(result.ok, ERR_IO, "fault");
+        assert_int_equal(result.fetches, failing_fetch);
     }
+}
+
+/* ---- Eviction during a scan ---- */
+
+/* An eviction starts MARGIN_BYTES before the range that was read. The positions in these tests
+ * count from that offset, so that the start of the file cuts off no eviction. */
+enum { MARGIN_BYTES = 256 << 10, SHORT_FILE_END = 150, MIB = 1 << 20 };
+enum { LONG_FILE, SHORT_FILE };
+
+struct test_scan {
+    struct file_map files[2];
+    struct segments_reader reader;
+    struct segments_scan state;
+};
+
+static struct test_scan *start_scan(size_t trail_bytes)
+{
+    struct test_scan *scan = ARENA_NEW(&w.arena, struct test_scan);
+    scan->files[LONG_FILE] = (struct file_map){ .fs = w.fs, .map.n = 1024 * MIB };
+    scan->files[SHORT_FILE] =
+        (struct file_map){ .fs = w.fs, .map.n = MARGIN_BYTES + SHORT_FILE_END };
+    scan->reader = (struct segments_reader){ .files = scan->files, .files_count = 2 };
+    scan->state = (struct segments_scan){ .trail_bytes = trail_bytes };
+    return scan;
+}
+
+static void scan_at(struct test_scan *scan, uint64_t file_index, uint64_t position)
+{
+    segments_scan_at(&scan->reader, &scan->state, chunk_ref(file_index, MARGIN_BYTES + position));
+}
+
+static void end_scan(struct test_scan *scan)
+{
+    segments_scan_end(&scan->reader, &scan->state);
+}
+
+/* Checks that only this range and its margin were evicted since the last check. */
+static void expect_eviction(int from, int to)
+{
+    assert_string_equal(taken(&w.forgotten), text_of("%d+%d ", from, MARGIN_BYTES + to - from).p);
+}
+
+static void expect_no_eviction(void)
+{
+    assert_string_equal(taken(&w.forgotten), "");
+}
+
+static void scan_without_a_read_evicts_nothing(void **state)
+{
+    (void)state;
+    struct test_scan *scan = start_scan(/*trail_bytes=*/100);
+
+    end_scan(scan);
+    expect_no_eviction();
+}
+
+static void short_scan_evicts_nothing(void **state)
+{
+    (void)state;
+    struct test_scan *scan = start_scan(/*trail_bytes=*/100);
+
+    scan_at(scan, LONG_FILE, 10);
+    scan_at(scan, LONG_FILE, 109);
+    end_scan(scan);
+    expect_no_eviction();
+}
+
+static void long_scan_evicts_as_it_advances_and_when_it_ends(void **state)
+{
+    (void)state;
+    struct test_scan *scan = start_scan(/*trail_bytes=*/100);
+
+    scan_at(scan, LONG_FILE, 10);
+    scan_at(scan, LONG_FILE, 110);
+    expect_eviction(10, 110);
+
+    scan_at(scan, LONG_FILE, 209);
+    end_scan(scan);
+    expect_eviction(110, 209);
+}
+
+static void repeated_and_earlier_reads_do_not_advance_a_scan(void **state)
+{
+    (void)state;
+    struct test_scan *scan = start_scan(/*trail_bytes=*/100);
+
+    scan_at(scan, LONG_FILE, 10);
+    scan_at(scan, LONG_FILE, 110);
+    expect_eviction(10, 110);
+
+    scan_at(scan, LONG_FILE, 110);
+    scan_at(scan, LONG_FILE, 210);
+    expect_eviction(110, 210);
+
+    scan_at(scan, LONG_FILE, 5);
+    scan_at(scan, LONG_FILE, 50);
+    end_scan(scan);
+    expect_eviction(210, 210);
+}
+
+static void eviction_stops_at_the_end_of_the_file(void **state)
+{
+    (void)state;
+    struct test_scan *scan = start_scan(/*trail_bytes=*/100);
+
+    scan_at(scan, LONG_FILE, 10);
+    scan_at(scan, SHORT_FILE, 60);
+    scan_at(scan, SHORT_FILE, 200);
+    expect_eviction(60, SHORT_FILE_END);
+
+    scan_at(scan, LONG_FILE, 300);
+    end_scan(scan);
+    expect_eviction(200, SHORT_FILE_END);
+}
+
+static void scan_starts_again_in_another_file(void **state)
+{
+    (void)state;
+    struct test_scan *scan = start_scan(/*trail_bytes=*/100);
+
+    scan_at(scan, LONG_FILE, 10);
+    scan_at(scan, LONG_FILE, 110);
+    expect_eviction(10, 110);
+
+    scan_at(scan, SHORT_FILE, 120);
+    expect_eviction(110, 110);
+
+    end_scan(scan);
+    expect_no_eviction();
+}
+
+static void default_scan_below_1_mib_evicts_nothing(void **state)
+{
+    (void)state;
+    struct test_scan *scan = start_scan(/*trail_bytes=*/0);
+
+    scan_at(scan, LONG_FILE, 0);
+    scan_at(scan, LONG_FILE, MIB - 1);
+    end_scan(scan);
+    expect_no_eviction();
+}
+
+static void default_scan_evicts_after_1_mib(void **state)
+{
+    (void)state;
+    struct test_scan *scan = start_scan(/*trail_bytes=*/0);
+
+    scan_at(scan, LONG_FILE, 0);
+    scan_at(scan, LONG_FILE, MIB);
+    expect_eviction(0, MIB);
+
+    end_scan(scan);
+    expect_eviction(MIB, MIB);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(series_stays_in_one_chunk_segment_file_where_it_fits),
-        FIXTURE_TEST(chunk_segment_files_are_numbered_and_durable),
-        FIXTURE_TEST(chunk_segment_io_errors_are_reported),
-        FIXTURE_TEST(chunk_segment_needs_header_and_other_files_are_ignored),
-        FIXTURE_TEST(chunk_segment_file_count_is_limited),
-        FIXTURE_TEST(chunk_is_fetched_and_bounds_and_checksum_verified),
-        FIXTURE_TEST(only_long_chunk_scans_evict_mapped_pages),
+        FIXTURE_TEST(block_without_series_has_no_file),
+        FIXTURE_TEST(series_that_fits_stays_in_the_current_file),
+        FIXTURE_TEST(series_that_does_not_fit_starts_a_new_file),
+        FIXTURE_TEST(series_larger_than_a_file_is_split),
+        FIXTURE_TEST(chunk_that_does_not_fit_starts_a_new_file),
+        FIXTURE_TEST(chunk_larger_than_the_limit_gets_its_own_file),
+        FIXTURE_TEST(chunk_length_of_128_takes_a_second_byte),
+        FIXTURE_TEST(finished_files_are_numbered_and_survive_a_crash),
+        FIXTURE_TEST(every_failed_file_system_call_is_reported),
+        FIXTURE_TEST(chunk_larger_than_the_buffer_reports_a_write_error_at_once),
+        FIXTURE_TEST(file_whose_name_is_not_a_number_is_ignored),
+        FIXTURE_TEST(file_with_an_invalid_header_is_rejected),
+        FIXTURE_TEST(block_with_too_many_files_is_rejected),
+        FIXTURE_TEST(chunk_is_fetched_after_its_length),
+        FIXTURE_TEST(reference_outside_the_chunks_is_rejected_without_a_fetch),
+        FIXTURE_TEST(truncated_chunk_is_rejected),
+        FIXTURE_TEST(chunk_with_an_unterminated_length_is_rejected),
+        FIXTURE_TEST(chunk_with_damaged_data_fails_its_checksum),
+        FIXTURE_TEST(failed_fetch_ends_the_read_with_its_error),
+        FIXTURE_TEST(scan_without_a_read_evicts_nothing),
+        FIXTURE_TEST(short_scan_evicts_nothing),
+        FIXTURE_TEST(long_scan_evicts_as_it_advances_and_when_it_ends),
+        FIXTURE_TEST(repeated_and_earlier_reads_do_not_advance_a_scan),
+        FIXTURE_TEST(eviction_stops_at_the_end_of_the_file),
+        FIXTURE_TEST(scan_starts_again_in_another_file),
+        FIXTURE_TEST(default_scan_below_1_mib_evicts_nothing),
+        FIXTURE_TEST(default_scan_evicts_after_1_mib),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
