@@ -256,7 +256,18 @@ NEEDS_ANOTHER_CHAIN = {
 }
 
 
-@pytest.mark.parametrize("client", CLIENTS)
+# All clients share the verification of chains. The gate reaches it through libcurl and through
+# tocsin's own connections.
+GATE_CLIENTS = [webhook, smtp_starttls]
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("client", GATE_CLIENTS)
+def test_certificate_chains_have_the_same_verdict_as_in_go(server_cases, client):
+    assert wrong_outcomes(outcomes(client, server_cases), server_cases) == {}
+
+
+@pytest.mark.parametrize("client", [client for client in CLIENTS if client not in GATE_CLIENTS])
 def test_client_accepts_the_same_servers_as_go(server_cases, client):
     """Each case has Go's verdict on a server's certificates. Only the Kafka client may differ: it
     rejects the cases that need another chain than the first that OpenSSL builds."""
@@ -274,7 +285,11 @@ def test_random_hierarchies_have_the_same_outcome_as_in_alertmanager(factory):
         stop_processes()
 
 
-@pytest.mark.parametrize("program", [TOCSIN, ALERTMANAGER], ids=["tocsin", "upstream"])
+@pytest.mark.parametrize(
+    "program",
+    [pytest.param(TOCSIN, marks=pytest.mark.gate), ALERTMANAGER],
+    ids=["tocsin", "upstream"],
+)
 def test_listener_accepts_the_same_clients_as_go(factory, identity, program):
     cases = hierarchies(factory, "clientAuth")
     cases = cases if program == TOCSIN else known_to(program, cases)
