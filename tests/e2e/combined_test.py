@@ -355,12 +355,13 @@ def test_server_warns_of_config_mistakes_that_upstream_accepts():
     ids=["slack", "slack_rejects", "discord", "webhook"],
 )
 def test_template_error_is_shown_in_log_metric_and_tocsinctl(integration, fields, status, requests):
-    """The template calls an undefined one. Slack still gets a request, and the others do not."""
+    """The template calls an undefined one. Without a substitute, only Slack gets a request."""
     sink = Sink(respond=lambda *_: status)
     fields = fields.replace("URL", f"'{sink.url}'").replace(
         "TEMPLATE", """'{{ template "nosuch" . }}'"""
     )
     server = Server(
+        "global: {substitute_message: false}\n"
         "route: {receiver: r, group_wait: 0s}\n"
         f"receivers: [{{name: r, {integration}_configs: [{{{fields}}}]}}]\n"
     )
