@@ -1,11 +1,10 @@
 /* Ends the series of a recording rule that disappeared around a restart. The series cache knows
  * only what this process has written. See docs/developers/internals/restart-staleness.md.
  *
- * A leftover has the rule's name, and its last sample has the time of an earlier evaluation. So do
- * the series of a sibling rule, and those federated from a server with the same rule file. A series
- * is therefore ended only if the rule's expression yields it for such a time, or for the last
- * evaluation before the start. The latter covers a peer that went on recording a series after this
- * replica had ended its input. */
+ * A leftover has the rule's name, and no sample from the current evaluation. So do the series of a
+ * sibling rule, and federated ones. A series is therefore ended only if the rule's expression
+ * yields it for the time of such a last sample, or for the last evaluation before the start. The
+ * latter covers a peer that went on recording a series after this replica had ended its input. */
 #include "rules/rules_int.h"
 
 #include "model/storage/newest.h"
@@ -57,8 +56,7 @@ static void find_leftovers(struct rule_eval *eval, struct querier *querier, stru
         if (!series_read(series, querier->mint, querier->maxt, &samples, &ignored))
             continue;
         const struct newest_samples newest = columns_newest(&samples);
-        const int64_t age_ms = eval->query_ms - newest.last_at;
-        if (!newest.is_live || age_ms == 0 || age_ms % interval_ms != 0)
+        if (!newest.is_live || newest.last_at == eval->query_ms)
             continue;
 
         int_map64_put(&out->keys, key_of(eval, series->labels), 1);

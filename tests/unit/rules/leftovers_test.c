@@ -76,6 +76,9 @@ static void series_that_a_peer_recorded_for_longer_ends(void **state)
 {
     (void)state;
     assert_false(STAYS(.input = 77, .input_marker = 107, .output = 130));
+
+    /* A rule file with another path is evaluated at other times. */
+    assert_false(STAYS(.input = 77, .input_marker = 107, .output = 133));
 }
 
 static void recorded_series_stays_during_discovery(void **state)
@@ -84,13 +87,13 @@ static void recorded_series_stays_during_discovery(void **state)
     assert_true(STAYS(.input = 77, .input_marker = 107, .output = 80, .is_discovering = true));
 }
 
-/* The rule never had this result, or is not evaluated at that time. */
+/* The rule never had this result. */
 static void series_of_another_source_stays(void **state)
 {
     (void)state;
     assert_true(STAYS(.output = 80));
     assert_true(STAYS(.output = 130));
-    assert_true(STAYS(.input = 77, .input_marker = 107, .output = 83));
+    assert_true(STAYS(.output = 83));
 }
 
 int main(void)
