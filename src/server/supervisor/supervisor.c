@@ -334,8 +334,8 @@ static void tick(void *arg)
     (void)memory_check(supervisor->options.process->memory, MEMORY_QUERIES, children_memory_bytes(),
                        /*more_bytes=*/0);
 
-    /* Heartbeats cannot arrive while the channel is not read. */
-    if (!relay_is_paused(supervisor))
+    /* Heartbeats cannot arrive without a child, or while the channel is not read. */
+    if (supervisor->child.process && !relay_is_paused(supervisor))
         liveness->silent++;
     if (supervisor->child.process && policy_is_hung(liveness))
         child_kill(supervisor->child.process, CHILD_END_HANG, "killed because %s",
