@@ -3,7 +3,6 @@ running Alertmanager 0.35.0. With --alertmanager=PATH, the same tests also run a
 """
 
 import json
-import os
 import ssl
 import time
 import urllib.parse
@@ -27,22 +26,15 @@ from harness import (
 )
 from http_lib import HttpHandler, HttpServer
 from local_servers import text_of, write
+from parity_lib import (
+    DEADLINE,
+    ROUTE,
+    config,
+    pytest_generate_tests,  # noqa: F401
+)
 from tls_lib import CA, Factory
 
-DEADLINE = 60
-ROUTE = {"receiver": "team", "group_wait": "0s", "group_interval": "1s"}
 DAYS = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"]
-
-
-def pytest_generate_tests(metafunc):
-    if "program" in metafunc.fixturenames:
-        programs = filter(None, [TOCSIN, metafunc.config.getoption("alertmanager")])
-        metafunc.parametrize("program", list(programs), ids=os.path.basename)
-
-
-def config(integrations=None, **sections):
-    lists = {f"{kind}_configs": [settings] for kind, settings in (integrations or {}).items()}
-    return json.dumps({"route": ROUTE, "receivers": [{"name": "team", **lists}], **sections})
 
 
 def first_request(program, sink, integrations, **sections):

@@ -11,15 +11,15 @@ import os
 import random
 import re
 import urllib.parse
-import pytest
-
 from email.utils import formatdate
 
-from compact_test import START, dump, metas, samples_of
-from harness import TOCSIN, free_port, run, scratch, wait_for
+import pytest
+
+from bucket_lib import START, compact, dump, flag, metas, samples_of
+from harness import free_port, scratch, wait_for
 from local_servers import Gate, write
 from s3_server import S3
-from shipping_test import make_data, server
+from thanos_lib import make_data, server
 
 pytestmark = pytest.mark.extended
 
@@ -165,13 +165,6 @@ class Azure(Cloud):
         )
 
 
-def flag(kind, **config):
-    path = os.path.join(scratch(), "objstore.yml")
-    with open(path, "w", encoding="utf-8") as f:
-        json.dump({"type": kind, "config": config}, f)
-    return "--objstore.config-file=" + path
-
-
 def azure_flag(address, credential, **more):
     return flag(
         "AZURE",
@@ -180,23 +173,6 @@ def azure_flag(address, credential, **more):
         storage_connection_string=f"BlobEndpoint=http://{address}/;{credential}",
         **more,
     )
-
-
-def compact(bucket_flag, **env):
-    code, out, err = run(
-        [
-            TOCSIN,
-            "compact",
-            "--http-address=127.0.0.1:0",
-            f"--data-dir={scratch()}",
-            bucket_flag,
-            "--consistency-delay=0s",
-            "--delete-delay=0s",
-        ],
-        timeout=120,
-        env=env,
-    )
-    return code, out + err
 
 
 def ship_and_compact(cloud, bucket_flag):

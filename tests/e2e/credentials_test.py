@@ -9,11 +9,11 @@ import ssl
 
 import pytest
 
-from alertmanager_parity_test import DEADLINE, pytest_generate_tests  # noqa: F401
-from global_view_test import role
 from harness import TOCSIN, Server, Sink, alert, call, get_json, post_alerts, scratch, wait_for
 from http_lib import HttpHandler, HttpServer
 from local_servers import text_of, write
+from parity_lib import DEADLINE, pytest_generate_tests  # noqa: F401
+from thanos_lib import role
 from tls_lib import CA, NAMES, Factory
 
 SECRET = "hunter2hunter2"

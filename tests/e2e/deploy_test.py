@@ -5,7 +5,6 @@ reason.
 """
 
 import base64
-import functools
 import json
 import os
 import re
@@ -16,8 +15,17 @@ import subprocess
 import pytest
 import yaml
 
+from deploy_lib import (
+    DEPLOY,
+    IMAGE_BYTES_MAX,
+    KUBERNETES,
+    container_of,
+    image_tree,
+    only,
+    rendered,
+    sanitized,
+)
 from harness import (
-    BIN,
     ROOT,
     TOCSIN,
     TOCSINCTL,
@@ -25,7 +33,6 @@ from harness import (
     Server,
     call,
     free_port,
-    require_kustomize,
     require_program,
     run,
     scratch,
@@ -34,8 +41,6 @@ from harness import (
 
 pytestmark = pytest.mark.release
 
-DEPLOY = os.path.join(ROOT, "deploy")
-KUBERNETES = os.path.join(DEPLOY, "kubernetes")
 VARIANTS = ("base", "overlays/single", "overlays/monitoring")
 KINDS = {
     "ServiceAccount": "v1",
@@ -46,17 +51,6 @@ KINDS = {
     "PodDisruptionBudget": "policy/v1",
     "NetworkPolicy": "networking.k8s.io/v1",
 }
-IMAGE_BYTES_MAX = 36_000_000  # Two thirds are shared libraries.
-
-
-@functools.cache
-def with_keys():
-    """Returns a copy of the manifests with a generated secret, as an operator would have."""
-    copy = os.path.join(scratch(), "kubernetes")
-    shutil.copytree(KUBERNETES, copy)
-    for _ in range(2):  # The second run keeps the secret.
-        assert run([os.path.join(copy, "generate-keys")]).returncode == 0
-    return copy
 
 
 def keys_of(documents):
@@ -69,26 +63,6 @@ def keys_of(documents):
     return directory
 
 
-@functools.cache
-def rendered(variant):
-    require_kustomize()
-    code, out, err = run(
-        ["kubectl", "kustomize", os.path.join(with_keys(), variant)], env={"HOME": scratch()}
-    )
-    assert (code, err) == (0, ""), variant  # A deprecated field causes a warning.
-    return list(yaml.safe_load_all(out))
-
-
-def only(documents, kind, name=None):
-    found = [
-        document
-        for document in documents
-        if document["kind"] == kind and name in (None, document["metadata"]["name"])
-    ]
-    assert len(found) == 1, f"{kind} {name or ''}: {len(found)}"
-    return found[0]
-
-
 def for_each_variant(check):
     for variant in VARIANTS:
         documents = rendered(variant)
@@ -96,12 +70,6 @@ def for_each_variant(check):
             check(variant, documents)
         except (AssertionError, KeyError, TypeError) as e:
             raise AssertionError(f"{variant}: {e!r}") from e
-
-
-def container_of(documents):
-    containers = only(documents, "StatefulSet")["spec"]["template"]["spec"]["containers"]
-    assert len(containers) == 1
-    return containers[0]
 
 
 def test_kubernetes_manifests_have_the_right_groups_and_fields():
@@ -349,35 +317,6 @@ def test_systemd_unit_command_starts_and_reports_readiness():
         assert process.stop() == 0
         assert b"STOPPING=1" in manager.recv(4096)
     assert {"alerts", "old"} <= set(os.listdir(directory))
-
-
-def sanitized():
-    with open(TOCSIN, "rb") as f:
-        return b"__asan_init" in f.read()
-
-
-def stage(target):
-    """Returns {instruction: last arguments} for a stage of deploy/Dockerfile, including its base
-    stages.
-    """
-    with open(os.path.join(DEPLOY, "Dockerfile"), encoding="utf-8") as f:
-        found = re.search(
-            rf"^FROM (\S+) AS {target}\n(.*?)^FROM ", f.read().replace("\\\n", " "), re.M | re.S
-        )
-    return (
-        {**stage(found[1]), **dict(re.findall(r"^([A-Z]+) (.*)", found[2], re.M))} if found else {}
-    )
-
-
-@functools.cache
-def image_tree():
-    out = os.path.join(scratch(), "image")
-    tools = ["busybox"] if shutil.which("busybox") else []
-    code, output, err = run(
-        [os.path.join(ROOT, "tools", "image-root"), BIN, out, *tools], timeout=120
-    )
-    assert code == 0, output + err
-    return out
 
 
 def test_container_image_runs_without_files_from_the_host():

@@ -18,6 +18,7 @@ import subprocess
 
 import pytest
 
+from docs_lib import FENCE, blocks, text_of
 from harness import (
     BIN,
     ROOT,
@@ -56,7 +57,6 @@ NOT_RUN = {
     "systemctl enable --now tocsin": "would change the machine; systemd_test does it in systems that it boots",
     "journalctl -u tocsin -p warning": "as above",
 }
-FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.M | re.S)
 MANUAL = os.path.join(ROOT, "tests", "e2e", "manual")
 SCRIPTS = sorted(set(os.listdir(MANUAL)) - {"lib.sh"})
 BLOCK_REFERENCE = re.compile(r"\b(run|start|block) '([^']+)'")
@@ -85,19 +85,10 @@ def pages():
     return found
 
 
-def text_of(path):
-    with open(path, encoding="utf-8") as f:
-        return f.read()
-
-
 def flags_marked(attribute, path):
     """Returns the names of the flags in a source file whose table entry sets the attribute."""
     entries = re.findall(r'^    F\(\w+,\s+\S+,\s+"([\w.-]+)",(.*?)\),$', text_of(path), re.M | re.S)
     return [name for name, rest in entries if f".{attribute} = true" in rest]
-
-
-def blocks(path, kind):
-    return [body for what, body in FENCE.findall(text_of(path)) if what == kind]
 
 
 def page_of(script):

@@ -12,9 +12,9 @@ import time
 import pytest
 import yaml
 
-from deploy_test import stage
+from deploy_lib import stage
 from harness import ROOT, TOCSIN, TOCSINCTL, alert, call, run, skip_missing, wait_for
-from statefulset_test import Kube, Workload
+from statefulset_lib import Kube, Workload
 
 pytestmark = pytest.mark.release
 

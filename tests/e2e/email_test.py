@@ -2,18 +2,14 @@
 supports plain text, STARTTLS, implicit TLS and three authentication mechanisms.
 """
 
-import asyncio
-import base64
 import email
 import email.policy
 import hashlib
-import hmac
 import json
 import os
 import re
 import shutil
 import socket
-import threading
 import time
 
 from harness import (
@@ -29,137 +25,7 @@ from harness import (
 )
 from local_servers import Authority, server_tls, text_of, write
 from net_lib import bind, need_own_mounts, own_mounts
-
-USER, PASSWORD, SECRET = "am", "pa ss", "cram secret"
-
-
-class SmtpServer:
-    """An SMTP server that advertises `mechanisms` verbatim. `tls` enables STARTTLS, or implicit TLS
-    if `implicit` is set. `reject` maps an SMTP command to an error reply. It also rejects the
-    addresses in `unknown`, and a message of more than `size_max` bytes.
-    """
-
-    def __init__(
-        self,
-        mechanisms="",
-        tls=None,
-        implicit=False,
-        reject=None,
-        extensions=("8BITMIME",),
-        size_max=None,
-    ):
-        self.mechanisms = mechanisms
-        self.tls = tls
-        self.implicit = implicit
-        self.reject = reject or {}
-        self.unknown, self.size_max = [], size_max
-        self.extensions = list(extensions)
-        self.mails, self.sessions = [], []
-        ready = threading.Event()
-
-        def serve():
-            self.loop = asyncio.new_event_loop()
-
-            async def start():
-                server = await asyncio.start_server(
-                    self.session, "127.0.0.1", 0, ssl=tls if implicit else None
-                )
-                self.port = server.sockets[0].getsockname()[1]
-                ready.set()
-
-            self.loop.run_until_complete(start())
-            self.loop.run_forever()
-
-        threading.Thread(target=serve, daemon=True).start()
-        assert ready.wait(10)
-
-    async def session(self, reader, writer):
-        try:
-            await asyncio.wait_for(self.dialogue(reader, writer), 30)
-        except (OSError, asyncio.TimeoutError, asyncio.IncompleteReadError, ValueError):
-            pass
-        finally:
-            writer.close()
-
-    async def dialogue(self, reader, writer):
-        state = {"verbs": [], "tls": self.implicit, "auth": None, "to": []}
-        self.sessions.append(state)
-
-        async def send_line(text):
-            writer.write(text.encode() + b"\r\n")
-            await writer.drain()
-
-        async def send_request(challenge):
-            await send_line("334 " + base64.b64encode(challenge).decode())
-            return base64.b64decode((await reader.readline()).strip())
-
-        await send_line("220 post.example ESMTP")
-        while line := await reader.readline():
-            text = line.decode().rstrip("\r\n")
-            verb, _, rest = text.partition(" ")
-            verb = verb.upper()
-            state["verbs"].append(text)
-            if verb in self.reject:
-                await send_line(self.reject[verb])
-            elif verb in ("EHLO", "HELO"):
-                state["hello"] = rest
-                offer = list(self.extensions) if verb == "EHLO" else []
-                if verb == "EHLO" and self.tls and not state["tls"]:
-                    offer.append("STARTTLS")
-                if verb == "EHLO" and self.mechanisms:
-                    offer.append("AUTH " + self.mechanisms)
-                lines = ["post.example", *offer]
-                for i, entry in enumerate(lines):
-                    await send_line(("250 " if i == len(lines) - 1 else "250-") + entry)
-            elif verb == "STARTTLS":
-                await send_line("220 go ahead")
-                await writer.start_tls(self.tls)
-                state["tls"] = True
-            elif verb == "AUTH":
-                await self.authenticate(state, rest.split(" "), send_request, send_line)
-            elif verb == "MAIL":
-                state["from"] = rest
-                await send_line("250 ok")
-            elif verb == "RCPT" and rest[len("TO:<") : -1] in self.unknown:
-                await send_line("550 no such user")
-            elif verb == "RCPT":
-                state["to"].append(rest)
-                await send_line("250 ok")
-            elif verb == "DATA":
-                await send_line("354 send it")
-                message = bytearray()
-                while (part := await reader.readline()) not in (b".\r\n", b""):
-                    message += part[1:] if part.startswith(b".") else part
-                if self.size_max and len(message) > self.size_max:
-                    await send_line("552 message too large")
-                    continue
-                state["message"] = bytes(message)
-                self.mails.append(state)
-                await send_line("250 queued")
-            elif verb == "QUIT":
-                await send_line("221 bye")
-                return
-            else:
-                await send_line("502 unknown")
-
-    @staticmethod
-    async def authenticate(state, words, send_request, send_line):
-        mechanism, good = words[0], False
-        if mechanism == "PLAIN":
-            got = base64.b64decode(words[1]) if len(words) > 1 else await send_request(b"")
-            good = got.split(b"\0")[1:] == [USER.encode(), PASSWORD.encode()]
-            state["identity"] = got.split(b"\0")[0].decode()
-        elif mechanism == "LOGIN":
-            good = (await send_request(b"Username:"), await send_request(b"Password:")) == (
-                USER.encode(),
-                PASSWORD.encode(),
-            )
-        elif mechanism == "CRAM-MD5":
-            challenge = b"<1.2@post.example>"
-            want = f"{USER} {hmac.new(SECRET.encode(), challenge, hashlib.md5).hexdigest()}"
-            good = await send_request(challenge) == want.encode()
-        state["auth"] = mechanism if good else "wrong " + mechanism
-        await send_line("235 welcome" if good else "535 who are you")
+from smtp_lib import PASSWORD, SECRET, USER, SmtpServer
 
 
 def configuration(receivers):

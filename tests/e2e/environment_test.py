@@ -12,7 +12,6 @@ import urllib.parse
 
 import pytest
 
-from alertmanager_parity_test import DEADLINE, ROUTE, config, pytest_generate_tests  # noqa: F401
 from harness import (
     NO_LEAK_CHECK,
     TOCSIN,
@@ -30,6 +29,7 @@ from harness import (
 )
 from http_lib import HttpHandler, HttpServer
 from local_servers import text_of, write
+from parity_lib import DEADLINE, ROUTE, config, pytest_generate_tests  # noqa: F401
 from tls_lib import CA, NAMES, Factory
 
 KEYS = {"access_key": "static", "secret_key": "s"}

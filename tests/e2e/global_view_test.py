@@ -14,52 +14,14 @@ import time
 import urllib.parse
 
 import pytest
-
 from google.protobuf import descriptor_pb2, descriptor_pool, empty_pb2, message_factory
 
-from compact_test import HOUR, START, make_bucket
-from harness import (
-    TOCSIN,
-    Process,
-    Sink,
-    call,
-    free_port,
-    get_json,
-    run,
-    samples,
-    scratch,
-    wait_for,
-)
+from bucket_lib import HOUR, START, make_bucket
+from harness import TOCSIN, Sink, call, free_port, get_json, run, samples, scratch, wait_for
 from protobuf_lib import field
-from shipping_test import server
-from tsdb_lib import write_request
+from thanos_lib import certificate, gateway, querier_of, replica_with, role, send_request, server
 
 pytestmark = pytest.mark.extended
-
-
-def role(name, *more, preexec=None):
-    """Starts a Thanos component and waits until it is ready. Its ports are `port` and `grpc`."""
-    port, grpc = free_port(), free_port()
-    process = Process(
-        [
-            TOCSIN,
-            name,
-            f"--http-address=127.0.0.1:{port}",
-            f"--grpc-address=127.0.0.1:{grpc}",
-            *more,
-        ],
-        name=name,
-        preexec=preexec,
-    )
-    process.port, process.grpc = port, grpc
-    wait_for(name, lambda: call(port, "GET", "/-/ready").status == 200)
-    return process
-
-
-def send_request(querier, query, t, **more):
-    return get_json(
-        querier.port, "/api/v1/query?" + urllib.parse.urlencode({"query": query, "time": t, **more})
-    )
 
 
 def test_querier_deduplicates_ha_pair_and_reports_missing_store():
@@ -154,18 +116,6 @@ def test_lost_endpoint_warns_and_fails_queries_only_if_strict():
         assert str(lost.grpc) in send_request(querier, "m", START)["warnings"][0]
     assert [strict_status(querier) for querier in queriers] == [200, 422]
     assert strict_status(strict, 'm{server="b"}') == 200
-
-
-def gateway(*more):
-    """Starts a store gateway with four hours of six series: m{n="0|1|2", server="a|b"}."""
-    config = json.dumps(
-        {"type": "FILESYSTEM", "config": {"directory": make_bucket(4, servers=("a", "b"))}}
-    )
-    return role("store", f"--objstore.config={config}", f"--data-dir={scratch()}", *more)
-
-
-def querier_of(store, *more):
-    return role("query", f"--endpoint-strict=127.0.0.1:{store.grpc}", *more)
 
 
 def is_rejected(why, *flags):
@@ -297,30 +247,6 @@ def test_store_api_request_over_the_limits_fails():
         assert error_text in warnings and bool(warnings) == bool(error_text), (selector, warnings)
 
 
-def certificate():
-    """Creates a directory with private.key and a self-signed public.crt for 127.0.0.1."""
-    directory = scratch()
-    run(
-        [
-            "openssl",
-            "req",
-            "-x509",
-            "-newkey",
-            "rsa:2048",
-            "-nodes",
-            "-subj",
-            "/CN=test",
-            "-addext",
-            "subjectAltName=IP:127.0.0.1",
-            "-keyout",
-            directory + "/private.key",
-            "-out",
-            directory + "/public.crt",
-        ]
-    )
-    return directory
-
-
 def test_tls_store_api_serves_only_trusted_clients():
     """A querier gets the store's six series only if it trusts the CA and has a certificate."""
     directory = certificate()
@@ -389,26 +315,6 @@ def test_relative_store_time_limit_advances_with_the_clock():
     wait_for(
         "the later blocks", lambda: samples(store.port)["thanos_bucket_store_blocks_loaded"] == 4
     )
-
-
-def replica_with(name, points):
-    """Starts a server whose series m has these (second, value) samples, each with an exemplar.
-    Returns the flag that points to it.
-    """
-    port, grpc = free_port(), free_port()
-    server(
-        scratch(),
-        port,
-        f"--grpc-address=127.0.0.1:{grpc}",
-        "--web.enable-remote-write-receiver",
-        "--enable-feature=exemplar-storage",
-        labels=f"{{replica: {name}}}",
-    )
-    body = write_request(
-        [({"__name__": "m"}, [((START + t) * 1000, v) for t, v in points])], trace="t"
-    )
-    wait_for("the write", lambda: call(port, "POST", "/api/v1/write", body).status == 204)
-    return f"--endpoint=127.0.0.1:{grpc}"
 
 
 def test_interval_deduplication_has_no_gap_and_keeps_counter_resets():

@@ -4,8 +4,9 @@ import json
 import threading
 
 import pytest
+
 from harness import Server, Sink, alert, call, post_alerts, samples, wait_for
-from never_worse_test import process_tree, status_field
+from memory_lib import process_tree, status_field
 
 # The sanitizer's memory would count against the limit.
 pytestmark = [pytest.mark.extended, pytest.mark.release]

@@ -9,13 +9,11 @@ import hashlib
 import json
 import os
 import re
-import shutil
 
 import pytest
 import yaml
 
-import deploy_test
-from deploy_test import only
+from deploy_lib import container_of, only, run_helm
 from harness import (
     ROOT,
     TOCSIN,
@@ -27,7 +25,6 @@ from harness import (
     get_json,
     run,
     scratch,
-    skip_missing,
     wait_for,
 )
 from http_lib import HttpHandler, HttpServer
@@ -54,13 +51,6 @@ STATEFUL_SETS = {
     "roles": 6,
     "sharded-remote-write": 2,
 }
-
-
-def run_helm(*argv):
-    program = shutil.which(
-        "helm", path=os.environ["PATH"] + ":" + os.path.join(ROOT, "build", "helm", "bin")
-    )
-    return run([program or skip_missing("helm"), *argv], env={"HOME": scratch()})
 
 
 def helm(*argv):
@@ -162,7 +152,7 @@ def test_helm_completes_the_configuration_and_keeps_user_settings():
     assert jobs_of(config)["pods"]["sample_limit"] == 5000000
 
     # The retention size is 80% of the volume's 100 GiB.
-    assert "--storage.tsdb.retention.size=81920Mi" in deploy_test.container_of(documents)["args"]
+    assert "--storage.tsdb.retention.size=81920Mi" in container_of(documents)["args"]
 
 
 @pytest.mark.parametrize(
@@ -347,7 +337,7 @@ def test_helm_roles_use_the_token_of_an_existing_secret():
         {"name": "tocsin-chart", "sha256": digest, "roles": ["read"]},
     ]
     # Without trusted addresses, the replicas would reject each other's gRPC calls.
-    assert not [a for a in deploy_test.container_of(documents)["args"] if "grpc" in a]
+    assert not [a for a in container_of(documents)["args"] if "grpc" in a]
 
 
 def token_with_role(role):
@@ -560,7 +550,7 @@ def test_helm_alerts_lose_only_the_labels_of_their_pod():
 def test_helm_notifications_link_to_the_external_url():
     assert (
         "--web.external-url=https://ops.example.com/alerts"
-        in deploy_test.container_of(rendered("single"))["args"]
+        in container_of(rendered("single"))["args"]
     )
 
 

@@ -13,8 +13,8 @@ import sys
 
 import pytest
 
-from deploy_test import IMAGE_BYTES_MAX
-from docs_test import blocks
+from deploy_lib import IMAGE_BYTES_MAX
+from docs_lib import blocks
 from harness import ROOT, TOCSINCTL, Sink, require_program, run, scratch, wait_for
 from net_lib import Network, enter
 from systems_lib import APART, KEPT, System, fresh

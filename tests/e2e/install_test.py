@@ -10,9 +10,9 @@ import sys
 
 import pytest
 
+from deploy_lib import package
 from harness import ROOT, TOCSIN, Process, run, scratch, wait_for
 from net_lib import bind, need_own_mounts, own_mounts
-from release_test import package
 from systems_lib import SUITES, System, fresh
 
 pytestmark = [pytest.mark.extended, pytest.mark.release, pytest.mark.slow]

@@ -13,12 +13,13 @@ import h2.config
 import h2.connection
 import h2.events
 import pytest
-from global_view_test import role
+
 from harness import call, get_json, wait_for
 from http_lib import HttpHandler, HttpServer
-from memory_test import PATIENCE, cgroup  # noqa: F401 (a fixture)
+from memory_lib import PATIENCE, cgroup  # noqa: F401 (a fixture)
 from protobuf_lib import field, varint
-from slow_sources_test import LOCAL, MIB, await_evaluations, rules_of, start
+from slow_sources_lib import LOCAL, MIB, await_evaluations, rules_of, start
+from thanos_lib import role
 
 # The memory limits would count the sanitizer's memory.
 pytestmark = pytest.mark.release

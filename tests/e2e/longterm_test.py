@@ -19,7 +19,7 @@ import urllib.parse
 
 import pytest
 
-from compact_test import HOUR, dump, metas
+from bucket_lib import HOUR, dump, metas
 from harness import (
     LONG_RUN,
     TOCSIN,

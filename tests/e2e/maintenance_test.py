@@ -23,20 +23,13 @@ from harness import (
     scratch,
     wait_for,
 )
+from maintenance_lib import INTERVALS, MIDNIGHT
 
 YEAR = time.gmtime().tm_year
 FUTURE = f"{YEAR + 5}-01-01T00:00:00Z"
-MIDNIGHT = time.time() // 86400 * 86400
-DAYS = [time.strftime("%A", time.gmtime(MIDNIGHT + day * 86400)) for day in range(4)]
 ROUTES = """
 route: {receiver: r, group_by: [team], group_wait: 0s, group_interval: 1s}
 receivers: [{name: r, webhook_configs: [{url: "%s"}]}]
-"""
-# The open window covers today and tomorrow, so that the tests can run at midnight.
-INTERVALS = f"""
-time_intervals:
-- {{name: open, time_intervals: [{{weekdays: [{DAYS[0]}, {DAYS[1]}]}}]}}
-- {{name: closed, time_intervals: [{{weekdays: [{DAYS[3]}]}}]}}
 """
 OPEN_ENDS, CLOSED_BEGINS = (rfc3339(MIDNIGHT + day * 86400) for day in (2, 3))
 QUIET = "route: {receiver: r}\nreceivers: [{name: r}]\n" + INTERVALS

@@ -10,7 +10,6 @@ import json
 import os
 import re
 import resource
-import signal
 import socket
 import threading
 import time
@@ -32,46 +31,25 @@ from harness import (
     samples,
     scratch,
     silence,
-    skip_missing,
     wait_for,
 )
-from http_lib import METRICS_TYPE, HttpHandler, HttpServer
+from http_lib import HttpHandler, HttpServer
+from memory_lib import (
+    EXPENSIVE,
+    PATIENCE,
+    Targets,
+    cgroup,  # noqa: F401 (a fixture)
+)
 from tsdb_lib import write_request
 
 # The supervisor would count the sanitizer's memory and stop the metrics process.
 pytestmark = [pytest.mark.extended, pytest.mark.release, pytest.mark.busy]
 
-PATIENCE = 60
-EXPENSIVE = "quantile_over_time(0.99,vector(time())[1y:1s])"
-
-
-class Targets:
-    """Serves pages[name]() at /name, and provides one scrape job for each."""
-
-    def __init__(self, **pages):
-        self.pages = pages
-
-        class Handler(HttpHandler):
-            def do_GET(self):
-                body = pages[self.path[1:]]()
-                headers = {"Content-Encoding": "gzip"} if body.startswith(b"\x1f\x8b") else {}
-                self.respond(200, body, Content_Type=METRICS_TYPE, **headers)
-
-        server = HttpServer(Handler)
-        self.jobs = [
-            {
-                "job_name": name,
-                "metrics_path": "/" + name,
-                "static_configs": [{"targets": [server.address]}],
-            }
-            for name in pages
-        ]
-
 
 class Node:
     """A server with a rule that alerts on the metric `trouble`."""
 
-    def __init__(self, jobs=(), alerting=True, cgroup=None):
+    def __init__(self, jobs=(), alerting=True, cgroup=None):  # noqa: F811
         self.join = cgroup and (lambda: (cgroup / "cgroup.procs").write_text("0"))
         self.home, self.sink = Path(scratch()), Sink()
         config = {
@@ -294,37 +272,7 @@ def test_alerts_of_one_rule_are_rejected_in_the_order_of_their_importance(muted)
     assert all(body["status"] == "firing" for body in sink.bodies())
 
 
-@pytest.fixture
-def cgroup():
-    """Creates a cgroup of 192 MiB below that of the test, and checks that the kernel killed nothing."""
-    own = dict(
-        line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines()
-    )
-    if "memory" in own:
-        parent = "memory" + own["memory"]
-        limit = "limit_in_bytes"
-        events = "oom_control"
-    else:
-        parent, limit, events = own[""], "max", "events"
-    path = Path(f"/sys/fs/cgroup/{parent}/tocsin-test-{os.getpid()}")
-
-    with contextlib.ExitStack() as cleanup:
-        try:
-            path.mkdir()
-            cleanup.callback(wait_for, "an empty cgroup", lambda: path.rmdir() or True, PATIENCE)
-            with open(path / f"memory.{limit}", "r+") as f:
-                f.write(str(192 << 20))
-        except OSError:
-            skip_missing("a writable memory cgroup")
-        yield path
-
-        for pid in (path / "cgroup.procs").read_text().split():
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(int(pid), signal.SIGKILL)
-        assert "oom_kill 0" in (path / f"memory.{events}").read_text()
-
-
-def test_simultaneous_overloads_stay_within_a_kernel_enforced_limit(cgroup):
+def test_simultaneous_overloads_stay_within_a_kernel_enforced_limit(cgroup):  # noqa: F811
     """In a 192 MiB cgroup, an alert flood, three expensive queries and a target with ever new
     series run at once. Unrelated alerts must still be notified. The cgroup fixture checks that the
     kernel killed no process."""

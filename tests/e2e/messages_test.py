@@ -11,7 +11,6 @@ from xml.etree import ElementTree
 
 import pytest
 
-from email_test import SmtpServer
 from example_lib import example, start_example
 from harness import (
     ROOT,
@@ -30,7 +29,8 @@ from harness import (
     wait_for,
 )
 from http_lib import HttpHandler, HttpServer
-from shadow_test import report, start_member, start_shadow
+from shadow_lib import report, start_member, start_shadow
+from smtp_lib import SmtpServer
 
 STYLE = "global: {message_style: actionable}\n"
 ROUTE = "route: {receiver: all, group_by: [alertname], group_wait: 0s, group_interval: 1s}\n"

@@ -9,11 +9,9 @@ import random
 
 import pytest
 
-from cloud_buckets_test import compact, flag
-from compact_test import HOUR, START, metas
-from global_view_test import send_request, certificate, querier_of, role
+from bucket_lib import HOUR, START, compact, flag, metas
 from harness import TOCSINCTL, Process, free_port, require_program, run, scratch, wait_for
-from shipping_test import make_data, server
+from thanos_lib import certificate, make_data, querier_of, role, send_request, server
 
 pytestmark = pytest.mark.long
 

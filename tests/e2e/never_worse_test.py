@@ -10,7 +10,6 @@ import gzip
 import itertools
 import json
 import os
-import re
 import socket
 import threading
 import time
@@ -19,8 +18,8 @@ from pathlib import Path
 import pytest
 
 from harness import Server, Sink, alert, call, free_port, post_alerts, samples, scratch, wait_for
-from memory_test import EXPENSIVE, Targets
-from net_lib import Tmpfs, bind, need_own_mounts, own_mounts
+from memory_lib import EXPENSIVE, Targets, mounting, process_tree, status_field
+from net_lib import Tmpfs
 
 pytestmark = pytest.mark.release
 
@@ -48,12 +47,6 @@ def combined_config(sink, jobs=(), rules=()):
     return config(sink, scrape_configs=list(jobs), rule_files=[str(path)], **intervals)
 
 
-def mounting(source, target):
-    """Returns a preexec function that shows a process `source` in place of `target`."""
-    need_own_mounts()
-    return lambda: (own_mounts(), bind(str(source), target))
-
-
 class Container(Server):
     """A server that finds a memory limit in its cgroup. The limit is not enforced. Instead,
     `peak_bytes` is the most anonymous memory that its processes were seen to use together.
@@ -76,15 +69,6 @@ class Container(Server):
 
     def assert_within_limit(self):
         assert self.alive() and 0 < self.peak_bytes <= self.limit_bytes
-
-
-def process_tree(pid):
-    children = "".join(p.read_text() for p in Path(f"/proc/{pid}/task").glob("*/children"))
-    return [pid, *(p for child in children.split() for p in process_tree(child))]
-
-
-def status_field(pid, name):
-    return int(re.search(rf"^{name}:\s*(\d+)", Path(f"/proc/{pid}/status").read_text(), re.M)[1])
 
 
 def statuses(sink, name):

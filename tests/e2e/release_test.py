@@ -23,10 +23,8 @@ from pathlib import Path
 
 import pytest
 
-from deploy_test import sanitized, stage
-from events_test import Kafka
+from deploy_lib import DIST, NATIVE, artifacts, make, package, release, run_helm, stage, sums
 from harness import (
-    BIN,
     ROOT,
     TOCSIN,
     Process,
@@ -40,17 +38,15 @@ from harness import (
     skip_missing,
     wait_for,
 )
-from helm_test import run_helm
 from http_lib import HttpHandler, HttpServer
+from kafka_lib import Kafka
 from local_servers import Authority
 from net_lib import Resolver, need_own_mounts
 from systems_lib import System
 
 pytestmark = [pytest.mark.extended, pytest.mark.release]
 
-DIST = os.environ.get("TOCSIN_DIST")
 PROCESSORS = {"amd64": "x86_64", "arm64": "aarch64"}
-NATIVE = "arm64" if platform.machine() == "aarch64" else "amd64"
 CONFIG = """
 route: {{receiver: hook, group_by: [alertname], group_wait: 0s}}
 receivers: [{{name: hook, webhook_configs: [{{url: "{url}"}}]}}]
@@ -59,42 +55,6 @@ scrape_configs: [{{job_name: größe, static_configs: [{{targets: ["127.0.0.1:{p
 rule_files: [{rules}]
 """
 RULES = """groups: [{name: g, rules: [{alert: Seen, expr: 'up{job=~"gr.(ß|ss)e"}', annotations: {a: "{{ $labels.job | toUpper }}"}}]}]"""
-
-
-def make(formats):
-    if sanitized():
-        pytest.skip("a build with sanitizers")
-    if "web_ui='no'" in Path(BIN, "release.env").read_text("utf-8"):
-        skip_missing("esbuild, which builds the web UI")
-    require_program("patchelf")
-    directory = scratch()
-    code, out, err = run(
-        [ROOT + "/tools/release", "--formats=" + formats, directory, BIN], timeout=900
-    )
-    assert code == 0, out + err
-    return directory
-
-
-@functools.cache
-def release(formats):
-    return DIST or make(formats)
-
-
-def sums(directory):
-    return Path(directory, "SHA256SUMS").read_text("ascii")
-
-
-def artifacts(formats, suffix):
-    """Returns the paths of the release's files whose names end with the suffix."""
-    directory = release(formats)
-    paths = [f"{directory}/{name}" for name in sums(directory).split() if name.endswith(suffix)]
-    assert paths, sums(directory)
-    return paths
-
-
-def package():
-    """Returns the Debian package for this machine's architecture."""
-    return artifacts("deb", f"_{NATIVE}.deb")[0]
 
 
 def output_of(*argv, **options):

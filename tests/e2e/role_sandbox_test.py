@@ -7,9 +7,9 @@ import glob
 import json
 import os
 
-from compact_test import START, metas
+from bucket_lib import START, metas
 from harness import NO_LEAK_CHECK, TOCSIN, Process, free_port, get_json, run, scratch, wait_for
-from shipping_test import make_data, ready, server, value_at
+from thanos_lib import make_data, ready, server, value_at
 
 
 def bucket_flag(directory):

@@ -7,118 +7,12 @@ import os
 import re
 import signal
 import time
-import urllib.parse
 
 import pytest
-from compact_test import metas
+
+from bucket_lib import metas
 from harness import TOCSIN, Process, Sink, call, free_port, get_json, samples, scratch, wait_for
-from http_lib import HttpHandler, HttpServer
-from shipping_test import make_data, ready, server
-
-
-class Querier:
-    def __init__(self):
-        querier = self
-        self.requested = []
-        self.since = None  # The time at which a replica first saw the pending alert.
-        self.added_labels = {}  # The storage adds these to the replica's ALERTS_FOR_STATE series.
-
-        class Handler(HttpHandler):
-            def do_POST(self):
-                form = urllib.parse.parse_qs(self.read_body().decode())
-                querier.requested.append({k: v[0] for k, v in form.items()})
-                found = (
-                    []
-                    if "nothing" in form["query"][0]
-                    else [
-                        {
-                            "metric": {"job": "a", "replica": "q"},
-                            "value": [float(form["time"][0]), "1"],
-                        }
-                    ]
-                )
-                if "ALERTS_FOR_STATE" in form["query"][0]:
-                    found = (
-                        [
-                            {
-                                "metric": {
-                                    "__name__": "ALERTS_FOR_STATE",
-                                    "alertname": "Later",
-                                    "job": "a",
-                                    "replica": "q",
-                                    "ruler": "r",
-                                    **querier.added_labels,
-                                },
-                                "value": [float(form["time"][0]), str(querier.since)],
-                            }
-                        ]
-                        if querier.since
-                        else []
-                    )
-                body = json.dumps(
-                    {"status": "success", "data": {"resultType": "vector", "result": found}}
-                ).encode()
-                self.respond(200, body)
-
-        self.server = HttpServer(Handler)
-        self.address = self.server.address
-
-
-RULES = """groups:
-- name: all
-  rules:
-  - {record: "a:recorded", expr: up}
-  - {alert: Up, expr: up, labels: {severity: page}, annotations: {text: "{{ $labels.job }}"}}
-  - {alert: Later, expr: up, for: 1h}
-- name: some
-  partial_response_strategy: warn
-  rules: [{record: "a:partial", expr: up + 1}]
-"""
-
-
-class Ruler(Process):
-    def __init__(self, directory, *more, replica="x"):
-        self.port, self.grpc_port = free_port(), free_port()
-        super().__init__(
-            [
-                TOCSIN,
-                "rule",
-                f"--data-dir={directory}/{replica}",
-                f"--rule-file={directory}*/*.yml",
-                "--eval-interval=1s",
-                "--resend-delay=1s",
-                '--label=ruler="r"',
-                f'--label=replica="{replica}"',
-                "--alert.label-drop=replica",
-                f"--http-address=127.0.0.1:{self.port}",
-                f"--grpc-address=127.0.0.1:{self.grpc_port}",
-                *more,
-            ],
-            name="ruler",
-        )
-
-    def groups(self):
-        return {
-            group["name"]: group for group in get_json(self.port, "/api/v1/rules")["data"]["groups"]
-        }
-
-    def healthy(self):
-        groups = self.groups()
-        return groups and all(
-            rule["health"] == "ok" for g in groups.values() for rule in g["rules"]
-        )
-
-    def pending_since(self):
-        return [
-            a["activeAt"]
-            for a in get_json(self.port, "/api/v1/alerts")["data"]["Alerts"] or []
-            if a["state"] == "pending"
-        ]
-
-
-def write_rules(directory, text):
-    with open(os.path.join(directory, "rules.yml"), "w", encoding="utf-8") as f:
-        f.write(text)
+from thanos_lib import RULES, Querier, Ruler, make_data, ready, server, write_rules
 
 
 def test_ruler_queries_alerts_and_resumes_after_restart():

@@ -6,33 +6,10 @@ import time
 
 import pytest
 
-from harness import TOCSINCTL, Server, alert, call, run, scratch, silence
+from access_lib import ACCESS, DB, PROXY, QUIET, basic, bearer, client, token
+from harness import TOCSINCTL, Server, alert, run, scratch, silence
 from protobuf_lib import field, varint
-from roles_test import QUIET, SECRET, basic, bearer, token
 
-DB = {"roles": ["read", "silence"], "scope": {"team": "db"}}
-PROXY = {
-    "trusted_addresses": ["127.0.0.1"],
-    "user_header": "X-User",
-    "groups_header": "X-Groups",
-    "default_roles": ["read"],
-    "users": [{"name": "dba", **DB}],
-    "groups": [
-        {"name": "db", **DB},
-        {"name": "web-test", "roles": ["silence"], "scope": {"team": "web", "env": "test"}},
-        {"name": "staff", "roles": ["read"]},
-        {"name": "sre", "roles": ["silence"]},
-    ],
-}
-ACCESS = {
-    "unauthenticated_probes": True,
-    "basic_auth_users": {"ann": SECRET},
-    "access_control": {
-        "tokens": [token("admin", "admin"), {**token("db"), **DB}],
-        "users": [{"name": "ann", **DB}],
-        "proxy": PROXY,
-    },
-}
 CLIENTS = {
     "token": bearer("db"),
     "password": basic("ann"),
@@ -55,15 +32,6 @@ def start():
     (directory / "access.yml").write_text(json.dumps(ACCESS))
     flags = [f"--web.access-file={directory}/access.yml"]
     return Server(QUIET, storage=str(directory), extra=flags)
-
-
-def client(server, headers):
-    def request(method, path, body=None, status=200):
-        code, _, text = call(server.port, method, "/api/v2" + path, body, headers)
-        assert code == status, (method, path, body, text)
-        return json.loads(text) if code == 200 and text else text.decode()
-
-    return request
 
 
 @pytest.mark.parametrize("kind", CLIENTS)

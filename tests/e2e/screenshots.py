@@ -19,7 +19,6 @@ import urllib.parse
 from PIL import Image
 
 from cluster_lib import Clock
-from email_test import SmtpServer
 from example_lib import example
 from harness import (
     ROOT,
@@ -34,6 +33,7 @@ from harness import (
     scratch,
     wait_for,
 )
+from smtp_lib import SmtpServer
 from tsdb_lib import write
 from ui_lib import SHOTS, Browser, webdriver
 

@@ -39,72 +39,24 @@ from harness import (
 from http_lib import HttpHandler, HttpServer
 from local_servers import Authority, text_of, write
 from protobuf_lib import field, varint
+from security_lib import (
+    ADMIN,
+    QUIET,
+    SECRET,
+    Member,
+    key_file,
+    msgpack_map,
+    packet_payload,
+    with_password,
+)
 from tsdb_lib import write_request
 
 pytestmark = pytest.mark.release
 
-QUIET = "route: {receiver: none, group_wait: 1h}\nreceivers: [{name: none}]\n"
-SECRET = (
-    "$2b$04$wdTr0JedUidnsnE0pDGl/e/Rn/9VBv738dlYNb0PgK3niRbJU8q.C"  # bcrypt of "secret", cost 4
-)
 OTHER = "$2b$04$Lno8oHMj.1TE1OvO1SbNp.RfZqZmnLQgRVKvXlIwUfPTHhIa3oAdS"  # another password
-ADMIN = {"Authorization": "Basic " + base64.b64encode(b"admin:secret").decode()}
 
 # One of these fits the limit on the regular expressions of a request, but four do not.
 LARGE_REGEX = "".join(letter + "{0,1000}" for letter in "abcdefgh")
-
-
-def with_password(hashed=SECRET):
-    path = os.path.join(scratch(), "web.yml")
-    with open(path, "w", encoding="utf-8") as f:
-        f.write(f"basic_auth_users: {{admin: '{hashed}'}}\n")
-    return path
-
-
-def key_file():
-    path = os.path.join(scratch(), "keys")
-    with open(path, "wb") as f:
-        f.write(base64.b64encode(os.urandom(32)) + b"\n")
-    return path
-
-
-class Member(Server):
-    def __init__(self, *others, extra=(), web=None, config=QUIET):
-        self.gossip = free_port()
-        self.headers = ADMIN if web else {}
-        flags = [
-            "--cluster.settle-timeout=1s",
-            *[f"--cluster.peer=127.0.0.1:{o.gossip}" for o in others],
-            *extra,
-        ]
-        super().__init__(
-            config,
-            cluster=f"127.0.0.1:{self.gossip}",
-            extra=flags + ([f"--web.config.file={web}"] if web else []),
-            wait=False,
-        )
-        wait_for("ready", lambda: self.send_request("GET", "/-/ready").status == 200)
-
-    def send_request(self, method, path, body=None):
-        return call(self.port, method, path, body, headers=self.headers, timeout=5)
-
-    def alert_names(self):
-        alerts = json.loads(self.send_request("GET", "/api/v2/alerts").body)
-        return {found["labels"]["alertname"] for found in alerts}
-
-    def silence_comments(self):
-        silences = json.loads(self.send_request("GET", "/api/v2/silences").body)
-        return {found["comment"] for found in silences}
-
-    def members(self):
-        return len(json.loads(self.send_request("GET", "/api/v2/status").body)["cluster"]["peers"])
-
-    def post_alert_and_silence(self, name):
-        assert self.send_request("POST", "/api/v2/alerts", [alert(name)]).status == 200
-        assert (
-            self.send_request("POST", "/api/v2/silences", silence({"a": "b"}, comment=name)).status
-            == 200
-        )
 
 
 def post_to_both(a, b):
@@ -444,51 +396,6 @@ def test_user_name_may_contain_any_bytes():
         == 200
     )
     assert get_json(server.port, "/api/v2/silences")[0]["createdBy"] == "Ren\ufffd"
-
-
-def msgpack_map(**fields):
-    """Encodes a msgpack map as memberlist does."""
-
-    def encode(value):
-        if isinstance(value, int):
-            return b"\xce" + value.to_bytes(4, "big")  # uint 32
-        return b"\xda" + len(value).to_bytes(2, "big") + value  # str 16
-
-    entries = [encode(name.encode()) + encode(value) for name, value in fields.items()]
-    return bytes([0x80 | len(entries)]) + b"".join(entries)
-
-
-def lzw_decompress(data):
-    """Decodes LZW with the least significant bit first. The data must not fill the table."""
-    clear_code, end_code = 256, 257
-    table = [bytes([i % 256]) for i in range(end_code + 1)]
-    bits = int.from_bytes(data, "little")
-    width = 9
-    strings = []
-    while (code := bits % (1 << width)) != end_code:
-        bits >>= width
-        if code == clear_code:
-            continue
-        strings.append(table[code] if code < len(table) else strings[-1] + strings[-1][:1])
-        if len(strings) > 1:
-            table.append(strings[-2] + strings[-1][:1])
-        if len(table) == 1 << width:
-            width += 1
-    return b"".join(strings)
-
-
-def packet_payload(packet):
-    """Returns the payload of a memberlist packet, decompressed if necessary."""
-    checksum_type, compressed_type = 12, 9
-    if packet[0] == checksum_type:
-        packet = packet[5:]
-    if packet[0] != compressed_type:
-        return packet
-
-    # The data is the msgpack string after the key "Buf".
-    string = packet.partition(b"Buf")[2]
-    header_bytes = 3 if string[0] == 0xDA else 1
-    return lzw_decompress(string[header_bytes:])
 
 
 def test_rules_are_not_gossiped_without_a_secret():

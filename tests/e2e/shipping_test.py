@@ -5,57 +5,14 @@ import os
 import shutil
 import time
 
-from compact_test import HOUR, START, command, make_bucket, metas
+from bucket_lib import HOUR, START, command, make_bucket, metas
 from harness import TOCSIN, Process, call, free_port, get_json, run, samples, scratch, wait_for
 from s3_server import S3
-
-
-def make_data(hours, **more):
-    """Returns the data directory of a server that has run for this many hours."""
-    directory = make_bucket(hours, **more)
-    for meta, _ in list(metas(directory)):
-        del meta["thanos"]
-        with open(os.path.join(directory, meta["ulid"], "meta.json"), "w", encoding="utf-8") as f:
-            json.dump(meta, f)
-    return directory
-
-
-def server(data, port, *more, labels="{cluster: c}", sections=""):
-    config = os.path.join(scratch(), "prometheus.yml")
-    with open(config, "w", encoding="utf-8") as f:
-        f.write(f"global: {{external_labels: {labels}}}\n{sections}")
-    process = Process(
-        [
-            TOCSIN,
-            f"--config.file={config}",
-            f"--storage.tsdb.path={data}",
-            f"--web.listen-address=127.0.0.1:{port}",
-            "--cluster.listen-address=",
-            *more,
-        ],
-        name="server",
-    )
-    process.config = config
-    return process
-
-
-def ready(port):
-    def responses():
-        try:
-            return call(port, "GET", "/-/ready").status == 200
-        except OSError:
-            return False
-
-    return responses
+from thanos_lib import make_data, ready, server, value_at
 
 
 def uploaded(bucket):
     return {m["ulid"]: m for m, _ in metas(bucket) if m["thanos"]["labels"] == {"cluster": "c"}}
-
-
-def value_at(port, t, expression='m{n="0"}'):
-    found = get_json(port, f"/api/v1/query?time={t}&query={expression}")["data"]["result"]
-    return float(found[0]["value"][1]) if found else None
 
 
 def test_server_keeps_blocks_until_uploaded_and_reads_them_back():

@@ -6,26 +6,15 @@ import threading
 import time
 
 import pytest
-from compact_test import HOUR, START, make_bucket, metas
-from harness import Server, call, get_json, samples, scratch, wait_for
+
+from bucket_lib import HOUR, START, make_bucket, metas
+from harness import call, get_json, samples, wait_for
 from http_lib import HttpHandler, HttpServer
 from s3_server import S3
-from shipping_test import value_at
+from slow_sources_lib import LOCAL, MIB, await_evaluations, rules_of, start
+from thanos_lib import value_at
 
 pytestmark = pytest.mark.slow
-
-LOCAL = {"alert": "Local", "expr": "vector(1)"}
-MIB = 1 << 20
-
-
-def start(groups, *flags, **sections):
-    """Starts a server. `groups` maps the name of each rule group to its rules."""
-    path = os.path.join(scratch(), "rules.yml")
-    with open(path, "w", encoding="utf-8") as f:
-        json.dump({"groups": [{"name": n, "rules": rules} for n, rules in groups.items()]}, f)
-    settings = {"evaluation_interval": "1s", "external_labels": {"server": "a"}}
-    config = json.dumps({"global": settings, "rule_files": [path], **sections})
-    return Server(config, extra=[f"--storage.tsdb.path={scratch()}", *flags])
 
 
 def endpoint(wait):
@@ -38,22 +27,6 @@ def endpoint(wait):
             self.respond(500)
 
     return {"url": HttpServer(Handler).url, "read_recent": True, "remote_timeout": "5m"}
-
-
-def rules_of(server, group):
-    path = f"/api/v1/rules?empty_selectors=true&rule_group[]={group}"
-    return get_json(server.port, path)["data"]["groups"][0]["rules"]
-
-
-def await_evaluations(server, group):
-    """Waits until the last rule of the group has been evaluated three times."""
-    times = set()
-
-    def has_run():
-        times.add(rules_of(server, group)[-1]["lastEvaluation"])
-        return len(times) > 3
-
-    wait_for(f"evaluations of {group}", has_run, deadline=40, every=0.2)
 
 
 def remote_rules(count):

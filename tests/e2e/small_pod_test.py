@@ -26,7 +26,7 @@ from harness import (
     silence,
     wait_for,
 )
-from never_worse_test import mounting
+from memory_lib import mounting
 
 # The sanitizer's memory would count against the limit.
 pytestmark = [pytest.mark.extended, pytest.mark.release]

@@ -13,7 +13,6 @@ from xml.etree import ElementTree
 import pytest
 
 from cluster_lib import Cluster
-from email_test import SmtpServer
 from harness import (
     TOCSIN,
     TOCSINCTL,
@@ -27,7 +26,8 @@ from harness import (
     wait_for,
 )
 from http_lib import HttpHandler, HttpServer
-from shadow_test import report, start_member, start_shadow
+from shadow_lib import report, start_member, start_shadow
+from smtp_lib import SmtpServer
 
 AWKWARD = 'node_exporter <b> & *[x](y) `\\ "é🔥" \x01\r\nBcc: @all'
 BROKEN = "{{ .Missing }}"

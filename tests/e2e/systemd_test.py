@@ -14,10 +14,10 @@ import time
 import pytest
 
 from crash_lib import find_crashes
-from docs_test import blocks, text_of
+from deploy_lib import package
+from docs_lib import blocks, text_of
 from harness import ROOT, Process, Sink, alert, call, require_program, run, silence, wait_for
 from net_lib import Network, enter
-from release_test import package
 from systems_lib import APART, CLEAN, System, each_system, fresh
 
 pytestmark = [pytest.mark.release, pytest.mark.long]

@@ -15,11 +15,9 @@ import time
 
 import pytest
 
-from compact_test import START, make_bucket
-from global_view_test import certificate, gateway, role, send_request
+from bucket_lib import START, make_bucket
 from harness import TOCSIN, Process, call, free_port, get_json, run, scratch, wait_for
-from ruler_test import Ruler, write_rules
-from shipping_test import ready, server
+from thanos_lib import Ruler, certificate, gateway, ready, role, send_request, server, write_rules
 
 pytestmark = pytest.mark.extended
 

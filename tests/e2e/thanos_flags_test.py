@@ -11,11 +11,22 @@ import time
 
 import pytest
 
-from compact_test import HOUR, START, make_bucket
-from global_view_test import certificate, gateway, querier_of, replica_with, role, send_request
+from bucket_lib import HOUR, START, make_bucket
 from harness import call, free_port, get_json, samples, scratch, wait_for
-from ruler_test import RULES, Querier, Ruler, write_rules
-from shipping_test import ready, server
+from thanos_lib import (
+    RULES,
+    Querier,
+    Ruler,
+    certificate,
+    gateway,
+    querier_of,
+    ready,
+    replica_with,
+    role,
+    send_request,
+    server,
+    write_rules,
+)
 
 pytestmark = pytest.mark.extended
 

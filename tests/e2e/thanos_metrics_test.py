@@ -5,10 +5,9 @@ alerts, and the expected counts from the requests that each test makes.
 import signal
 import threading
 
-from compact_test import START
-from global_view_test import gateway, querier_of, role, send_request
+from bucket_lib import START
 from harness import call, samples, scratch, wait_for
-from ruler_test import Ruler
+from thanos_lib import Ruler, gateway, querier_of, role, send_request
 
 
 def total(process, name, **labels):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from active_queries_test import READER, SLOW, send, start_server, wait_for_states
+from active_queries_lib import READER, SLOW, send, start_server, wait_for_states
 from harness import call, skip_missing
 from ui_lib import Browser
 

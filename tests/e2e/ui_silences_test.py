@@ -7,6 +7,7 @@ import pytest
 from selenium.webdriver import ActionChains, Keys
 from selenium.webdriver.support.select import Select
 
+from access_lib import ACCESS, bearer, client
 from harness import (
     Server,
     alert,
@@ -19,9 +20,7 @@ from harness import (
     skip_missing,
     wait_for,
 )
-from maintenance_test import INTERVALS
-from roles_test import bearer
-from scopes_test import ACCESS, client
+from maintenance_lib import INTERVALS
 from ui_lib import Browser, LoginProxy
 
 pytestmark = pytest.mark.extended

@@ -4,7 +4,7 @@
 PYTHONPATH=$REPOSITORY/tests/e2e /usr/bin/python3 -B - <<'END' &
 import time
 from pathlib import Path
-from email_test import PASSWORD, USER, SmtpServer
+from smtp_lib import PASSWORD, USER, SmtpServer
 from http_lib import HttpHandler, HttpServer
 
 class PagerDuty(HttpHandler):
