@@ -260,6 +260,16 @@ def check_role_flags():
                 yield f"{path}: --{name} is never read; implement it or set .inactive"
 
 
+def check_test_imports():
+    """Rejects imports of test modules, also in the Python code that shell scripts contain."""
+    statement = re.compile(r"^ *(?:from +|import +(?:[\w. ]+, *)*)([\w.]+_test)\b", re.M)
+    for path in tracked("*.py", "*.sh"):
+        text = read(path)
+        for match in statement.finditer(text):
+            where = f"{path}:{line_of(text, match)}"
+            yield f"{where}: {match[1]} is a test module; move the shared code to a *_lib.py file"
+
+
 def is_core_dump(path):
     """Recognizes a dump by its name, even if it is empty, or by the type in its ELF header."""
     if re.fullmatch(r"core(\.\d+)?|vgcore\..*|.*\.core(\.\d+)?", os.path.basename(path)):
@@ -288,7 +298,7 @@ def main():
     }
     sources = tracked("src/*.c", "src/*.h", "src/*.cc")
     errors = [*check_module_order(), *check_role_flags()]
-    errors += [*check_static_names(), *check_core_dumps()]
+    errors += [*check_static_names(), *check_test_imports(), *check_core_dumps()]
     for path in sources:
         if not module_of(path):
             errors.append(f"{path}: the directory is not in src/modules.txt")
