@@ -290,7 +290,7 @@ def test_ignored_settings_warn_with_line_number():
 def root_pages():
     return [
         os.path.join(ROOT, f"{name}.md")
-        for name in ("ARCHITECTURE", "CONTRIBUTING", "CHANGELOG", "SECURITY")
+        for name in ("ARCHITECTURE", "CONTRIBUTING", "CHANGELOG", "SECURITY", "tests/README")
     ]
 
 
