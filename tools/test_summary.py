@@ -25,8 +25,8 @@ Result = collections.namedtuple("Result", "name status detail")
 CPU_TIME = re.compile(r"CPU seconds: (\S+) user, (\S+) system")
 COSTLIEST_PROGRAMS = 15
 EXPECTED_SKIP = "optional program is missing"
-# ./dev provides neither the programs that an option names nor features of the kernel.
-NOT_INSTALLABLE = re.compile(r"=PATH\)|cgroup|loop device")
+# ./dev does not provide the programs that an option names, MinIO, or features of the kernel.
+NOT_INSTALLABLE = re.compile(r"=PATH\)|minio|cgroup|loop device")
 ITEMS_OF_SUITE = {"sim": "simulation seeds", "conformance": "recorded cases", "lint": "file checks"}
 
 
