@@ -154,6 +154,17 @@ groups:
       summary: "{{ $labels.instance }} is rejecting {{ $labels.work }} because it is short of memory."
       description: Alerts that depend on the rejected work cannot fire. Find what uses the memory, or raise TOCSIN_MEMORY_LIMIT.
 
+- name: tocsin-copy
+  rules:
+  # Only servers with --storage.tsdb.peer have this metric, usually under the job of a Prometheus.
+  - alert: TocsinSampleCopyFailing
+    expr: tocsin_sample_copy_failing == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.instance }} cannot copy the samples that it missed."
+      description: Its log has the reason. Do not delete another replica's disk, which may hold the only copy.
+
 - name: tocsin-object-storage
   rules:
   - alert: TocsinCompactorHalted

@@ -305,6 +305,23 @@ tests:
     - labels: 'job_integration:alertmanager_notifications:rate5m{integration="webhook", job="tocsin"}'
       value: 3
 
+- name: a copy that fails during a rollout is ignored, a lasting failure fires in any job
+  interval: 1m
+  input_series:
+  - series: 'tocsin_sample_copy_failing{job="prometheus", instance="a"}'
+    values: '1x3 0 1x10'
+  - series: 'tocsin_sample_copy_failing{job="prometheus", instance="b"}'
+    values: '0x15'
+  alert_rule_test:
+  - {eval_time: 3m, alertname: TocsinSampleCopyFailing}
+  - eval_time: 11m
+    alertname: TocsinSampleCopyFailing
+    exp_alerts:
+    - exp_labels: {severity: warning, job: prometheus, instance: a}
+      exp_annotations:
+        summary: a cannot copy the samples that it missed.
+        description: Its log has the reason. Do not delete another replica's disk, which may hold the only copy.
+
 - name: a moment of load shedding is ignored, a longer period fires
   interval: 1m
   input_series:

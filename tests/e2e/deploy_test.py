@@ -409,7 +409,17 @@ def test_monitoring_mixin_is_valid_and_uses_existing_metrics():
             f"--objstore.config={bucket}",
         ],
     )
-    exposed = call(server.port, "GET", "/metrics").body.decode()
+    address = f"127.0.0.1:{free_port()}"
+    copying = Server(
+        "scrape_configs: []\n",
+        extra=[
+            f"--storage.tsdb.path={scratch()}",
+            f"--storage.tsdb.peer={address}",
+            f"--grpc-address={address}",
+            "--query.replica-label=replica",
+        ],
+    )
+    exposed = "".join(call(s.port, "GET", "/metrics").body.decode() for s in (server, copying))
     known = {
         re.sub(r"_(bucket|sum|count)$", "", m) for m in re.findall(r"^(\w+)[{ ]", exposed, re.M)
     }
