@@ -167,6 +167,18 @@ def test_pair_serves_queries_and_alerts_after_a_kill(release, manifests):
     assert_notified_once(release, "MetricsRedundancyLost")
 
 
+@pytest.mark.parametrize("architecture", ["pair", "remote-write"])
+def test_pair_keeps_its_samples_when_both_disks_are_replaced(release, manifests, architecture):
+    manifests.apply("architectures/" + architecture)
+    wait_for_new_samples(release, "prometheus-1.prometheus-replicas:9090")
+    before = release.shell("date +%s.999").strip()
+
+    for pod in ("prometheus-0", "prometheus-1"):
+        release.kubectl("delete", "persistentvolumeclaim", "data-" + pod, "--wait=false")
+        release.kubectl("delete", "pod", pod)
+        wait_for_series(release, pod + ".prometheus-replicas:9090", "up", time=before)
+
+
 def use_volume_as_bucket(release, manifests):
     """Mounts one volume in all users of the bucket, which therefore run on the same node."""
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}

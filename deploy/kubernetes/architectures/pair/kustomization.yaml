@@ -1,4 +1,4 @@
-# Two independent Prometheus servers that send their alerts to the alerting cluster of the base.
+# Two Prometheus servers that send their alerts to the alerting cluster of the base.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -26,6 +26,11 @@ spec:
         - --config.file=/run/config/prometheus.yml
         - --storage.tsdb.path=/data
         - --storage.tsdb.retention.size=16GB
+        # A starting server copies the samples that it missed from the other one.
+        - --grpc-address=:10903
+        - --storage.tsdb.peer=prometheus-copy:10903
+        - --cluster.shard=0
+        - --query.replica-label=replica
         env:
         - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
         ports: [{ name: web, containerPort: 9090 }]
@@ -61,6 +66,31 @@ spec:
   clusterIP: None
   selector: { app.kubernetes.io/name: prometheus }
   ports: [{ name: web, port: 9090 }]
+---
+# Servers that start together must find each other before they are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: prometheus-copy
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: { app.kubernetes.io/name: prometheus }
+  ports: [{ name: copy, port: 10903 }]
+---
+# Only the servers may reach the port for copying. The web port is open to the whole cluster.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: prometheus
+spec:
+  podSelector:
+    matchLabels: { app.kubernetes.io/name: prometheus }
+  policyTypes: [Ingress]
+  ingress:
+  - from: [{ podSelector: { matchLabels: { app.kubernetes.io/name: prometheus } } }]
+    ports: [{ port: 10903 }]
+  - ports: [{ port: 9090 }]
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -7,6 +7,11 @@ groups:
     for: 3m
     annotations:
       summary: Only one Prometheus server of the pair responds.
+  - alert: TocsinSampleCopyFailing
+    expr: tocsin_sample_copy_failing == 1
+    for: 5m
+    annotations:
+      summary: "{{ $labels.instance }} cannot copy the samples that it missed."
   - alert: TargetDown
     expr: up == 0
     for: 3m

@@ -8,3 +8,7 @@ configMapGenerator:
   behavior: merge
   files:
   - prometheus.yml
+patches:
+- target: { kind: StatefulSet, name: prometheus }
+  patch: |
+    - { op: add, path: /spec/template/spec/containers/0/args/-, value: --query.replica-label=__replica__ }

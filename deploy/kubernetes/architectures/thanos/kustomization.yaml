@@ -17,3 +17,7 @@ patches:
     - { op: add, path: /spec/template/spec/containers/0/args/-, value: --storage.tsdb.min-block-duration=2h }
     - { op: add, path: /spec/template/spec/containers/0/args/-, value: --storage.tsdb.max-block-duration=2h }
 - path: sidecar.yaml
+# Opens the ports of the sidecar.
+- target: { kind: NetworkPolicy, name: prometheus }
+  patch: |
+    - { op: add, path: /spec/ingress/-, value: { ports: [{ port: 10901 }, { port: 10902 }] } }
