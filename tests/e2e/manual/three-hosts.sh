@@ -8,6 +8,7 @@ replace DNS:127 IP:127
 replace https://hooks.example.com http://127.0.0.1:5001
 replace ': \(15s\|30s\)' ': 1s'
 replace 'for: 1m' 'for: 3s'
+replace =:10901 '=127.0.0.$host:10901'
 replace /etc/ etc/
 replace '-g tocsin-files' ''
 mkdir -p etc/tocsin etc/default
@@ -17,7 +18,7 @@ hostname() {
 }
 systemctl() {
     source etc/default/tocsin
-    tocsin --config.file=etc/tocsin/tocsin.yml --storage.path="data-$host" $ARGS \
+    REPLICA=$REPLICA tocsin --config.file=etc/tocsin/tocsin.yml --storage.path="data-$host" $ARGS \
         --web.listen-address="127.0.0.$host:9090" --cluster.listen-address="127.0.0.$host:9094" &
     members[host]=$!
 }
@@ -43,3 +44,15 @@ kill -9 "${members[1]}"
 eventually grep 'ReplicaDown.*127.0.0.1' notifications
 run 'alert why'
 expect ReplicaDown
+
+# With an empty disk, only a copy can tell the replica that it was down.
+down_at=$(date +%s)
+host=1
+rm -r data-1
+run 'systemctl enable'
+eventually prints '"value"' curl -s --cacert ca.crt -u "admin:$(<password)" https://127.0.0.1:9090/api/v1/query \
+    -d 'query=up==0' -d "time=$down_at"
+
+# The gRPC port responds only to a client with a certificate.
+curl -s --cacert ca.crt --cert server.crt --key server.key https://127.0.0.2:10901
+fails curl -s --cacert ca.crt https://127.0.0.2:10901
