@@ -47,6 +47,7 @@ nav:
   - tutorials/pagerduty-email.md
   - tutorials/three-hosts.md
   - install/helm.md
+  - install/operator.md
   - install/kube-prometheus-stack.md
 - Work with alerts:
   - guides/web-ui.md

@@ -29,18 +29,18 @@ tocsin:
       max_duration: 7d
 
 extraManifests:
-- |
-  apiVersion: v1
-  kind: ConfigMap
-  metadata: { name: tocsin-extensions, namespace: {{ quote .Release.Namespace }} }
-  data:
-    extensions.yml: {{ toYaml .Values.tocsin.extensions | quote }}
-- |
-  apiVersion: v1
-  kind: Secret
-  metadata: { name: tocsin-access, namespace: {{ quote .Release.Namespace }} }
-  data:
-    access.yml: {{ toYaml .Values.tocsin.access | b64enc }}
+  tocsin-extensions: |
+    apiVersion: v1
+    kind: ConfigMap
+    metadata: { name: tocsin-extensions, namespace: {{ quote .Release.Namespace }} }
+    data:
+      extensions.yml: {{ toYaml .Values.tocsin.extensions | quote }}
+  tocsin-access: |
+    apiVersion: v1
+    kind: Secret
+    metadata: { name: tocsin-access, namespace: {{ quote .Release.Namespace }} }
+    data:
+      access.yml: {{ toYaml .Values.tocsin.access | b64enc }}
 
 alertmanager:
   # The operator validates this section, so it may contain only Alertmanager's keys.

@@ -433,6 +433,15 @@ def test_monitoring_mixin_is_valid_and_uses_existing_metrics():
     assert requested <= known, f"nobody exposes {sorted(requested - known)}"
 
 
+def test_kube_prometheus_stack_images_set_existing_flags():
+    """tests/kubernetes/operator_images_test.py installs these values on a cluster."""
+    with open(os.path.join(DEPLOY, "kube-prometheus-stack/images.yaml"), encoding="utf-8") as f:
+        (container,) = yaml.safe_load(f)["prometheus"]["prometheusSpec"]["containers"]
+    flags = re.findall(r"--([\w.-]+)=", run([TOCSIN, "--help-long"]).stdout)
+    variables = {"TOCSIN_" + re.sub(r"\W", "_", flag).upper() for flag in flags}
+    assert {variable["name"] for variable in container["env"]} <= variables
+
+
 def test_kube_prometheus_stack_values_are_a_valid_configuration(tmp_path):
     """tests/kubernetes/operator_test.py installs these values on a cluster."""
     with open(
