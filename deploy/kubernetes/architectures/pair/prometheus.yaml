@@ -34,7 +34,7 @@ spec:
         env:
         - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
         ports: [{ name: web, containerPort: 9090 }]
-        image: tocsin:latest
+        image: tocsin:0.1.0
         imagePullPolicy: IfNotPresent
         readinessProbe: { httpGet: { path: /-/ready, port: web }, periodSeconds: 5, timeoutSeconds: 5 }
         resources: { requests: { cpu: 10m, memory: 128Mi } }
