@@ -298,6 +298,33 @@ def test_substitute_keeps_the_optional_fields_that_work(tmp_path):
     assert services.wait(1)["content"].startswith("@here")
 
 
+def test_slack_substitute_keeps_the_mentions_that_alertmanager_would_send():
+    services = Services(
+        ("slack", {"text": "<!channel> call 555", "footer": SLICED}),
+        ("slack", {"text": "<!subteam^S1> " + SLICED}),
+    )
+    post_alerts(Server(services.config()).port, *outage(30))
+    for row, mention in enumerate(["<!channel> call 555", "<!subteam^S1>"]):
+        text = services.wait(row)["attachments"][0]["text"]
+        assert "Substitute" in text and mention in text
+
+
+def test_slack_web_api_refuses_a_size_with_status_200():
+    accepted = []
+
+    class WebApi(HttpHandler):
+        def do_POST(self):
+            body = self.read_body()
+            reply = {"ok": True} if len(body) < 40_000 else {"ok": False, "error": "msg_too_long"}
+            if reply["ok"]:
+                accepted.append(body)
+            self.respond(200, json.dumps(reply).encode(), Content_Type="application/json")
+
+    services = Services(("slack", {"text": LISTED, "api_url": HttpServer(WebApi).url}))
+    post_alerts(Server(services.config()).port, *outage(1000))
+    assert b"Down" in wait_for("the substitute", lambda: accepted, deadline=60)[0]
+
+
 def test_invalid_level_follows_the_most_severe_alert():
     # The severity and priority of each alert, and those of the group's messages.
     cases = {

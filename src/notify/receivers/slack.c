@@ -342,6 +342,20 @@ static void render_all(struct send_render *render, const struct slack_config *co
     message->message_text = send_text(render, config->message_text);
 }
 
+/* Appends the text of a message with a template error to its substitute. It may have the mentions
+ * that notify people. It comes last, because it can end within its markup. */
+static void keep_deliverable_text(const struct send_render *render,
+                                  struct rendered_message *message)
+{
+    struct send_attempt *attempt = render->attempt;
+    const struct slack_config *config = attempt->config;
+    if (attempt->is_substitute && attempt->deliverable_text.n > 0)
+        message->text = arena_printf(attempt->arena, "%.*s\n\n%.*s", STR_ARG(message->text),
+                                     STR_ARG(attempt->deliverable_text));
+    else if (render->failed && !send_styled_field(attempt, config->text))
+        attempt->deliverable_text = message->text;
+}
+
 /* ---- The body ---- */
 
 static void write_markdown_in(struct json_writer *w, const struct slack_config *config)
@@ -417,6 +431,8 @@ static enum send_outcome check_json_response(struct send_attempt *attempt,
     if (!succeeded) {
         send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s", STR_ARG(error));
         err_add_cause(&why->err, ERR_CAUSE_SERVICE_REJECTED);
+        if (attempt->state == REQUEST_NEW && str_eq(error, STR("msg_too_long")))
+            send_record_fault(attempt, CONTENT_TOO_LARGE, "%s", why->err.text);
         return SEND_FAIL;
     }
 
@@ -458,6 +474,7 @@ static enum send_outcome start_request(struct send_attempt *attempt, enum reques
 
     send_render_init(&render, attempt, /*alerts_max=*/0);
     render_all(&render, config, &message);
+    keep_deliverable_text(&render, &message);
     if (kind != REQUEST_NEW)
         message.channel = send_data_get(attempt, KEY_CHANNEL);
     else if (follows_first_message(config))
