@@ -3,14 +3,18 @@
  *
  * A leftover has the rule's name, and no sample from the current evaluation. So do the series of a
  * sibling rule, and federated ones. A series is therefore ended only if the rule's expression
- * yields it for the time of such a last sample, or for the last evaluation before the start. The
- * latter covers a peer that went on recording a series after this replica had ended its input. */
+ * yields it for one of these times:
+ *
+ * - That of its last sample.
+ * - That of the sample before, because the marker of a removed target is dated back.
+ * - The last evaluation before the start, because a peer may have gone on recording a series after
+ *   this replica had ended its input. */
 #include "rules/rules_int.h"
 
 #include "model/storage/newest.h"
 
 /* Each time costs a query. Leftovers end at the last evaluation of a process or a copied window. */
-enum { TIMES_MAX = 8 };
+enum { TIMES_MAX = 16 };
 
 struct leftovers {
     struct int_map64 keys; /* The set of their key_of(). */
@@ -61,6 +65,7 @@ static void find_leftovers(struct rule_eval *eval, struct querier *querier, stru
 
         int_map64_put(&out->keys, key_of(eval, series->labels), 1);
         add_time(out, newest.last_at);
+        add_time(out, newest.previous_at);
         if (newest.last_at > before_start)
             add_time(out, before_start);
     }

@@ -9,7 +9,7 @@
 
 /* The times of the stored samples in seconds, or 0 if there is none. */
 struct history {
-    int input, input_marker, output;
+    int input, input_marker, earlier_output, output;
     bool is_discovering;
 };
 
@@ -38,6 +38,7 @@ static bool stays(struct history history)
     struct storage *storage = memory_storage_new();
     store(storage, STR("input"), history.input, 1);
     store(storage, STR("input"), history.input_marker, stale_nan());
+    store(storage, STR("output"), history.earlier_output, 1);
     store(storage, STR("output"), history.output, 1);
 
     const struct rule_spec rules[] = {
@@ -70,6 +71,9 @@ static void recorded_series_ends_with_its_input(void **state)
     assert_true(STAYS(.input = 77, .output = 80));
     assert_false(STAYS(.input = 77, .input_marker = 107, .output = 80));
     assert_false(STAYS(.input = 117, .input_marker = 133, .output = 130));
+
+    /* The marker was written after the last evaluation, with an earlier time. */
+    assert_false(STAYS(.input = 87, .input_marker = 97, .earlier_output = 90, .output = 100));
 }
 
 static void series_that_a_peer_recorded_for_longer_ends(void **state)
