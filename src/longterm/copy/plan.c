@@ -447,8 +447,11 @@ static bool is_misconfigured(const struct copy_plan *plan, mono_ms now)
 {
     if (plan->start.is_without_alerting && plan->peers_count == 0)
         return !is_finding_peers(plan, now);
-    return started_empty(plan) && elapsed_ms(plan, now) < LOST_PEER_MS &&
-           has_peer_of_kind(plan, COPY_PEER_UNSUITABLE) &&
+
+    /* A name can lack the replica while its pod is rescheduled, and still list other servers. */
+    const bool expects_replica = has_peer_of_kind(plan, COPY_PEER_UNSUITABLE) ||
+                                 (plan->start.is_without_alerting && !is_finding_peers(plan, now));
+    return started_empty(plan) && elapsed_ms(plan, now) < LOST_PEER_MS && expects_replica &&
            !has_peer_of_kind(plan, COPY_PEER_REPLICA);
 }
 

@@ -404,9 +404,13 @@ static void own_address_and_other_shard_are_ignored(void **state)
     w.members = 2;
     w.servers[0].state = (struct copy_state){ .is_ready = true };
     w.servers[1].state.shard = w.servers[1].state.shard_number = 1;
-    assert_int_equal(end_of(delays_readiness), 30);
-    assert_int_equal(end_of(is_not_failing), 3600);
-    assert_true(w.received.n == 0 && !has_ready_peer());
+    assert_int_equal(end_of(all_rules_wait), 30);
+    assert_false(has_ready_peer());
+
+    /* The only full disk may belong to a pod that has no address at the moment. */
+    assert_int_equal(end_of(is_not_failing), 60);
+    assert_int_equal(end_of(is_failing), 900);
+    assert_true(w.received.n == 0 && !delays_readiness());
 }
 
 static void named_peer_fails_only_until_a_replica_answers(void **state)
