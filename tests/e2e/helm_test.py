@@ -161,6 +161,7 @@ def test_helm_completes_the_configuration_and_keeps_user_settings():
         ("replica=2", "replica"),
         ("ingress.enabled=true", "ingress.hosts"),
         ("shards=0", "shards"),
+        (r"files.rules\.yaml=groups: []", "rules.yaml would not be loaded"),
         ("externalURL=example.com", "externalURL"),
         ("server.retentionSize=banana", "retentionSize"),
         ("server.replicaLabel=shard", "replicaLabel"),

@@ -25,6 +25,13 @@
 {{- if hasKey .Values.files "tocsin.yml" }}
 {{- fail "files must not contain tocsin.yml. Put the configuration into the value config." }}
 {{- end }}
+{{- if and .Values.server.enabled (not .Values.config.rule_files) }}
+{{- range $name, $text := .Values.files }}
+{{- if and (regexMatch `\.ya?ml$` $name) (regexMatch `(?m)^groups:` (toString $text)) (not (regexMatch `^rules-.*\.yml$` $name)) }}
+{{- fail (printf "files: the rules in %s would not be loaded. Name the file rules-*.yml, or list it in config.rule_files." $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
 
 {{- if $web.tls_server_config }}
 {{- fail "webConfig.tls_server_config is not supported, because the chart's probes and jobs use HTTP. Terminate TLS at an ingress." }}
