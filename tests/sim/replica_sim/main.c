@@ -215,7 +215,17 @@ static struct verdict simulate(uint64_t seed, bool verbose)
 
 static bool passes(uint64_t seed, bool verbose)
 {
-    return !simulate(seed, verbose).failed;
+    const struct verdict verdict = simulate(seed, verbose);
+    for (size_t i = 0; i < ARRAY_LEN(expected_failures); i++) {
+        const struct expected_failure *expected = &expected_failures[i];
+        if (expected->seed != seed || has_mute_action)
+            continue;
+        const bool is_expected = verdict.failed == BIT(expected->check);
+        printf("seed=%#llx %s: %s\n", (unsigned long long)seed,
+               is_expected ? "expected failure" : "UNEXPECTED RESULT", expected->violation);
+        return is_expected;
+    }
+    return !verdict.failed;
 }
 
 /* Returns true if the seed of each known fault still shows it, and fails no check. */
