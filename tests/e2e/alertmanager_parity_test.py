@@ -121,10 +121,14 @@ def test_telegram_timeout_ends_the_request_and_retries(program):
 def test_telegram_limits_the_visible_text(program, link_bytes, ending, fits):
     """Telegram allows 4096 visible characters, which leaves three for `ending`. A link target does
     not count, but a huge one is still rejected. An entity that Telegram supports counts as one
-    character, and &pi; as four. A notice replaces a message that does not fit."""
+    character, and &pi; as four. Alertmanager replaces a message that does not fit with a notice,
+    and tocsin with a substitute."""
     message = f'<a href="http://h/>{"p" * link_bytes}">{"é" * 4093}</a>{ending}'
     body = first_body(program, "telegram", "api_url", bot_token="t", chat_id=1, message=message)
-    assert body["text"].startswith(message if fits else "Alertmanager notification could not")
+    replacement = (
+        "<b>[FIRING:1] DiskFull" if program == TOCSIN else "Alertmanager notification could not"
+    )
+    assert body["text"].startswith(message if fits else replacement)
 
 
 def test_own_key_file_overrides_the_global_key(program):
@@ -144,7 +148,10 @@ def test_own_key_file_overrides_the_global_key(program):
     ],
 )
 def test_pagerduty_failure_has_a_specific_reason(program, settings, reason):
-    server = Server(config({"pagerduty": {"url": Sink().url, **settings}}), binary=program)
+    sections = {"global": {"substitute_message": False}} if program == TOCSIN else {}
+    server = Server(
+        config({"pagerduty": {"url": Sink().url, **settings}}, **sections), binary=program
+    )
     post_alerts(server.port, alert("DiskFull"))
     series = f'alertmanager_notifications_failed_total{{integration="pagerduty",reason="{reason}"}}'
     wait_for(reason, lambda: samples(server.port)[series], deadline=DEADLINE)
