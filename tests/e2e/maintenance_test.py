@@ -141,6 +141,8 @@ def test_alertmanager_mutes_nothing_and_its_edits_keep_the_window():
     peer.kill()
     server = ours
     for binary, expected in ((AM, set()), (TOCSIN, {"db"})):
+        # Alertmanager listens before it handles SIGTERM, but it reloads only after that.
+        assert call(server.port, "POST", "/-/reload").status == 200
         assert server.stop() == 0
         server = Server(QUIET, storage=ours.directory, binary=binary)
         fire(server, "db", "web")
