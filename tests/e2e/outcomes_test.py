@@ -127,8 +127,11 @@ def test_replaced_replica_gets_incidents_that_ended_before_a_flush():
 
     post([kept], "Paged", "Flaps", "Brief")
     wait_for("the pages", lambda: counted(kept, "pager", "notified") == 2, deadline=60, every=0.1)
-    post([kept], "Paged", "Flaps", "Brief", ends=time.time())
+
+    # A first flush on the other replica would end the incidents, before or after its replacement.
     replaced.stop()
+    post([kept], "Paged", "Flaps", "Brief", ends=time.time())
+    replaced.more.append("--dispatch.start-delay=1h")
     replaced.begin()
 
     assert [outcome for _, outcome, end in listed(kept) if end] == ["brief", "notified", "notified"]
