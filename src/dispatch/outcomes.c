@@ -186,6 +186,11 @@ static void end_record(struct dispatch *dispatcher, struct incident_record *reco
                                .peers_done_at = dispatcher->now };
     record->ended_at = max_i64(ended_at, max_i64(record->began_at, record->reported_at));
 
+    for (size_t i = 0; record->last_sent_at > ended_at && i < record->deliveries_count; i++) {
+        struct destination *to = destination_of(&record->deliveries[i]);
+        to->sent_outside_at = max_i64(to->sent_outside_at, record->last_sent_at);
+    }
+
     bool all_notified = true;
     for (size_t i = 0; i < record->deliveries_count; i++)
         all_notified = all_notified && record->deliveries[i].notified_at;
@@ -294,8 +299,8 @@ static void add_destinations(struct dispatch *dispatcher, struct incident_record
     }
 }
 
-/* Returns the time of the last notification that may have had an alert, or 0. A group that has not
- * sent any may be the successor of one that has, so its destination's time counts. */
+/* Returns the time of the last notification that may have had an alert after the end of its
+ * incident, or 0. A group that has not sent any may be the successor of one that has. */
 static wall_ms last_notification_at(const struct dispatch *dispatcher,
                                     struct route_cache_entry *cached)
 {
@@ -305,7 +310,7 @@ static wall_ms last_notification_at(const struct dispatch *dispatcher,
         for (size_t k = 0; group && k < group->attempts_count; k++) {
             struct destination *to = dispatcher->destinations.by_route[group->route->index].v[k];
             const wall_ms sent_at = group->attempts[k].sent_at;
-            latest = max_i64(latest, sent_at ? sent_at : to->last.sent_at);
+            latest = max_i64(latest, min_i64(sent_at ? sent_at : INT64_MAX, to->sent_outside_at));
         }
     }
     return latest;
@@ -429,8 +434,12 @@ static void apply_log_entry(struct dispatch *dispatcher, const struct nflog_entr
         if (i >= sent_count)
             reason = i < unsent_from ? REASON_MAYBE_TRUNCATED : REASON_TRUNCATED;
         struct incident_record *record = record_at(dispatcher, logged->firing[i], at);
-        if (record)
+        if (record) {
+            record->last_sent_at = max_i64(record->last_sent_at, at);
             add_evidence(dispatcher, record, to, reason, at, /*error=*/STR_EMPTY);
+        }
+        if (!record || record->ended_at)
+            to->sent_outside_at = max_i64(to->sent_outside_at, at);
 
         struct incident_record *latest = record_at(dispatcher, logged->firing[i], INT64_MAX);
         if (latest == record || to->name.derivation.n)

@@ -657,9 +657,9 @@ static void earlier_start_from_a_peer_lets_its_notification_count(void **state)
 }
 
 /* The alert goes to both receivers. It is paged at 30s, and its sender then reports that it ended
- * at 10s. It fires again with the given start, too briefly for a flush of the primary route.
+ * at ends_at. It fires again with the given start, too briefly for a flush of the primary route.
  * Returns the outcome of the second incident at the primary receiver. */
-static enum outcome outcome_after_firing_again(const char *starts_at)
+static enum outcome outcome_after_firing_again(const char *ends_at, const char *starts_at)
 {
     enable_history();
     CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m",
@@ -668,7 +668,7 @@ static enum outcome outcome_after_firing_again(const char *starts_at)
     FIRE("alertname=A,name=steady");
     FIRE("alertname=A", .starts_at = "0s");
     run_until("40s");
-    FIRE("alertname=A", .starts_at = "0s", .ends_at = "10s");
+    FIRE("alertname=A", .starts_at = "0s", .ends_at = ends_at);
     run_until("6m");
 
     FIRE("alertname=A", .starts_at = starts_at, .ends_at = "7m");
@@ -681,13 +681,19 @@ static enum outcome outcome_after_firing_again(const char *starts_at)
 static void no_miss_is_claimed_for_a_period_that_includes_a_page(void **state)
 {
     (void)state;
-    assert_int_equal(outcome_after_firing_again("0s"), OUTCOME_UNKNOWN);
+    assert_int_equal(outcome_after_firing_again("10s", "0s"), OUTCOME_UNKNOWN);
+}
+
+static void miss_is_known_if_the_period_includes_only_a_resolution(void **state)
+{
+    (void)state;
+    assert_int_equal(outcome_after_firing_again("35s", "0s"), OUTCOME_BRIEF);
 }
 
 static void miss_is_known_if_the_incident_began_after_the_last_page(void **state)
 {
     (void)state;
-    assert_int_equal(outcome_after_firing_again("5m59s"), OUTCOME_BRIEF);
+    assert_int_equal(outcome_after_firing_again("10s", "5m59s"), OUTCOME_BRIEF);
 }
 
 /* The peer's log entry lists four alerts, of which it sent two. Alert a was sent (notified), and c
@@ -1126,6 +1132,7 @@ int main(void)
         TEST(delayed_log_entry_counts_for_the_incident_of_its_time),
         TEST(earlier_start_from_a_peer_lets_its_notification_count),
         TEST(no_miss_is_claimed_for_a_period_that_includes_a_page),
+        TEST(miss_is_known_if_the_period_includes_only_a_resolution),
         TEST(miss_is_known_if_the_incident_began_after_the_last_page),
         TEST(max_alerts_applies_to_the_notification_of_a_peer),
         TEST(false_resolution_by_a_peer_does_not_begin_a_new_incident),
