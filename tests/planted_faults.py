@@ -3,8 +3,9 @@
 
 Each fault changes one rule in the alert state, the restore, deduplication, escalation or the sender
 order. The program compiles a changed copy of that file, links it into a copy of the simulator and
-runs seeds until one fails. It does not modify the source tree or the build. It fails if fewer than
-90 % of the faults are detected, or if the text that a fault replaces is no longer in the source.
+runs seeds until one fails. If none does, a unit test must detect the fault. The program does not
+modify the source tree. It also fails if the simulator misses more than five faults, or if the text
+that a fault replaces is no longer in the source.
 
 tests/mutate.py is different: it draws its faults at random, and any test may detect them.
 """
@@ -18,8 +19,16 @@ import subprocess
 import sys
 import tempfile
 
-TARGET = "sim_replica_sim"
-PERCENT_MIN = 90
+SIMULATOR = "sim/sim_replica_sim"
+MISSED_MAX = 5
+
+# These cover the rules whose effect is too rare for the simulator, or within its tolerance.
+UNIT_TESTS = {
+    "alert/reports.c": "unit/unit_alert_reports_test",
+    "alert/rule_groups.c": "unit/unit_alert_reports_test",
+    "alert/store.c": "unit/unit_alert_reports_test",
+    "notify/pipeline/turn.c": "unit/unit_notify_turn_test",
+}
 
 # Each entry has a description, a file below src/, the text to replace and its replacement.
 FAULTS = [
@@ -245,23 +254,37 @@ def plant(source, old, new):
     return text
 
 
-def build_simulator(build, path, old, new, directory):
-    """Links a simulator with the fault into the directory, and returns its path."""
+def compile_fault(build, path, old, new, directory):
+    """Compiles the file with the fault into the directory, and returns the object's path."""
     commands = json.loads((build / "compile_commands.json").read_text("utf-8"))
     entry = next(c for c in commands if c["file"].endswith("/src/" + path))
-    source, program = directory / "fault.c", directory / TARGET
+    source = directory / "fault.c"
     source.write_text(plant(pathlib.Path(entry["file"]), old, new), "utf-8")
 
     words = shlex.split(entry["command"])
     compiler = words[: words.index("-o")]
     subprocess.run([*compiler, "-w", "-o", f"{source}.o", "-c", source], cwd=build, check=True)
+    return pathlib.Path(f"{source}.o")
 
-    # The linker takes nothing from the original file, because the copy defines its symbols first.
-    query = ["ninja", "-t", "commands", "-s", f"sim/{TARGET}"]
-    link = subprocess.check_output(query, cwd=build, text=True)
-    link = re.sub(r" -o \S+", f" {source}.o -o {program}", link)
-    subprocess.run(link, shell=True, cwd=build, check=True)
+
+def link(build, target, fault):
+    """Links a copy of a program with the object `fault`, and returns its path. The linker takes
+    nothing from the original file, because the object defines its symbols first.
+    """
+    program = fault.with_name("program")
+    command = subprocess.check_output(
+        ["ninja", "-t", "commands", "-s", target], cwd=build, text=True
+    )
+    command = re.sub(r" -o \S+", f" {fault} -o {program}", command)
+    subprocess.run(command, shell=True, cwd=build, check=True)
     return program
+
+
+def unit_test_detects(build, target, fault):
+    """Returns whether a unit test fails with the object `fault`. It must pass without."""
+    subprocess.run(["ninja", target], cwd=build, check=True, capture_output=True)
+    subprocess.run([build / target], check=True, capture_output=True)
+    return subprocess.run([link(build, target, fault)], capture_output=True).returncode != 0
 
 
 def first_failure(program, seeds):
@@ -276,26 +299,30 @@ def first_failure(program, seeds):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("build", type=pathlib.Path, help=f"a build directory that has {TARGET}")
+    parser.add_argument("build", type=pathlib.Path, help=f"a build directory that has {SIMULATOR}")
     parser.add_argument("--seeds", type=int, default=1000, help="the most seeds for each fault")
     parser.add_argument("--only", default="", help="a pattern that selects faults by description")
     opt = parser.parse_args()
 
-    failure = first_failure(opt.build / "sim" / TARGET, opt.seeds)
+    failure = first_failure(opt.build / SIMULATOR, opt.seeds)
     if failure:
         sys.exit(f"the simulator fails without a fault: {failure}")
 
     faults = [fault for fault in FAULTS if re.search(opt.only, fault[0])]
-    detected = 0
+    missed = undetected = 0
     for description, path, old, new in faults:
         with tempfile.TemporaryDirectory() as directory:
-            program = build_simulator(opt.build, path, old, new, pathlib.Path(directory))
-            failure = first_failure(program, opt.seeds)
-        detected += failure is not None
+            fault = compile_fault(opt.build, path, old, new, pathlib.Path(directory))
+            failure = first_failure(link(opt.build, SIMULATOR, fault), opt.seeds)
+            if not failure:
+                missed += 1
+                if path in UNIT_TESTS and unit_test_detects(opt.build, UNIT_TESTS[path], fault):
+                    failure = UNIT_TESTS[path]
+        undetected += failure is None
         print(f"{description}: {failure or 'NOT DETECTED'}", flush=True)
 
-    print(f"{detected} of {len(faults)} faults detected")
-    return 0 if 100 * detected >= PERCENT_MIN * len(faults) else 1
+    print(f"Of {len(faults)} faults, the simulator missed {missed}, and all tests {undetected}.")
+    return 0 if missed <= MISSED_MAX and undetected == 0 else 1
 
 
 if __name__ == "__main__":
