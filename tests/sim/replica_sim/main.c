@@ -213,19 +213,29 @@ static struct verdict simulate(uint64_t seed, bool verbose)
     return verdict;
 }
 
+static const struct expected_failure *find_expected_failure(uint64_t seed)
+{
+    for (size_t i = 0; i < ARRAY_LEN(expected_failures); i++) {
+        const struct expected_failure *expected = &expected_failures[i];
+        const uint64_t *seeds = has_mute_action ? expected->mute_action_seeds : expected->seeds;
+        for (size_t k = 0; k < EXPECTED_SEEDS_MAX && seeds[k]; k++)
+            if (seeds[k] == seed)
+                return expected;
+    }
+    return NULL;
+}
+
 static bool passes(uint64_t seed, bool verbose)
 {
     const struct verdict verdict = simulate(seed, verbose);
-    for (size_t i = 0; i < ARRAY_LEN(expected_failures); i++) {
-        const struct expected_failure *expected = &expected_failures[i];
-        if (expected->seed != seed || has_mute_action)
-            continue;
-        const bool is_expected = verdict.failed == BIT(expected->check);
-        printf("seed=%#llx %s: %s\n", (unsigned long long)seed,
-               is_expected ? "expected failure" : "UNEXPECTED RESULT", expected->violation);
-        return is_expected;
-    }
-    return !verdict.failed;
+    const struct expected_failure *expected = find_expected_failure(seed);
+    if (!expected)
+        return !verdict.failed;
+
+    const bool is_expected = verdict.failed == BIT(expected->check);
+    printf("seed=%#llx %s: %s\n", (unsigned long long)seed,
+           is_expected ? "expected failure" : "UNEXPECTED RESULT", expected->violation);
+    return is_expected;
 }
 
 /* Returns true if the seed of each known fault still shows it, and fails no check. */
