@@ -251,7 +251,12 @@ static void check_alerts(struct sim *sim, bool power_cut)
                 !num_parse_i64(annotation.value, 10, &stored_number))
                 stored_number = 0;
         }
-        if (stored_number < (power_cut ? alert->last_synced : alert->last_acknowledged))
+
+        /* A small volume need not keep an alert whose resolution has been delivered. */
+        const bool is_finished = !alert->firing && alert->notified_resolved;
+        const bool was_omitted = !slot && sim->volume_bytes && is_finished;
+        const int required_number = power_cut ? alert->last_synced : alert->last_acknowledged;
+        if (stored_number < required_number && !was_omitted)
             fail(sim, "an acknowledged alert is lost", str_c(alert->name));
         alert->last_acknowledged = alert->last_synced = alert->last_in_memory = (int)stored_number;
 
