@@ -376,7 +376,7 @@ static void add_replica(const struct copy_plan *plan, const struct copy_peer *pe
     if (peer->is_reachable && was_working && stored_range(peer).maxt < plan->deferred.maxt)
         add_within(&complete, &plan->missing, plan->deferred);
 
-    /* The part of another peer is as good as that of a lost one. */
+    /* An unreachable peer is not needed for periods that were copied from another one. */
     for (size_t i = 0; !peer->is_reachable && i < plan->peers_count; i++)
         remove_all(&offered, &plan->peers[i].copied);
     add_all(&offered, &complete);
