@@ -134,6 +134,12 @@ static bool remove_surveyed(struct head *head, const struct replay_survey *surve
     if (head->has_wbl && !wal_truncate(&head->wbl, atomic_load(&head->wbl.current_segment), err))
         return false;
 
+    /* A power failure must not restore the deleted files. Their out-of-order samples would keep a
+     * removed series in the head, and each replay would drop and rewrite its new chunks. */
+    if (!head->fs->sync_dir(head->fs, buf_view(&head->mapper.dir.text), err) ||
+        (head->has_wbl && !head->fs->sync_dir(head->fs, buf_view(&head->wbl.dir.text), err)))
+        return false;
+
     head->wal_has_removals = true;
 
     /* Only a finished segment is synced. */

@@ -429,6 +429,35 @@ static void out_of_order_samples_survive_loss_of_head_chunk_files(void **state)
     memfs_free(m);
 }
 
+/* A start with too little memory moves the series to blocks. Four of its out-of-order samples were
+ * in chunks_head and the fifth only in the WBL. Neither may bring it back into the head. */
+static void series_moved_to_blocks_stay_there_after_power_failure(void **state)
+{
+    (void)state;
+    struct memfs *disk = memfs_new();
+    struct tsdb *db = open_small_chunks(disk);
+    commit_sample_at(db, NOW + 500000);
+    for (int i = 0; i < 5; i++)
+        commit_sample_at(db, NOW + i * 1000);
+    tsdb_close(db);
+    memfs_write_back(disk);
+
+    const struct tsdb_options small_budget = {
+        .fs = memfs_fs(disk), .dir = STR("d"), .block_ms = BLOCK, .series_max_bytes = 1
+    };
+    struct err err = { 0 };
+    assert_true(tsdb_open(&small_budget, NOW, &db, &err));
+    memfs_set_faults(disk, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
+    tsdb_close(db);
+    memfs_crash(disk, /*rng=*/NULL);
+
+    db = open_small_chunks(disk);
+    assert_int_equal(count_samples(db), 6);
+    assert_int_equal(db->head.series_count, 0);
+    tsdb_close(db);
+    memfs_free(disk);
+}
+
 /* ---- time boundaries ---- */
 
 /* NOW is the start of a block range. The third sample makes the first two due for compaction. */
@@ -1140,6 +1169,7 @@ int main(void)
         cmocka_unit_test(out_of_order_window_includes_its_lower_bound),
         cmocka_unit_test(query_starting_at_last_block_sample_finds_it),
         cmocka_unit_test(out_of_order_samples_survive_loss_of_head_chunk_files),
+        cmocka_unit_test(series_moved_to_blocks_stay_there_after_power_failure),
 #ifndef __SANITIZE_THREAD__
         cmocka_unit_test(power_failure_leaves_no_torn_chunk_file),
 #endif
