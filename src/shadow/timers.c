@@ -107,10 +107,14 @@ static const char TOO_FREQUENT[] = "Production notified more often than group_in
 static void check_first_interval(struct shadow_compare *compare, const struct compared_group *group,
                                  const struct logged *previous, wall_ms at)
 {
+    /* To a shadow that has just started, an old group looks new when its alerts are sent again. */
+    if (group->created_at <= compare->observed_since + RESEND_MS)
+        return;
+
     const int64_t tolerance_ms = shadow_tolerance_ms(compare);
     const wall_ms first_due_at = group->created_at + group->timers.wait_ms;
-    if (group->created_at <= compare->observed_since || previous->firing_count == 0 ||
-        previous->at < first_due_at - tolerance_ms || previous->at > first_due_at + tolerance_ms)
+    if (previous->firing_count == 0 || previous->at < first_due_at - tolerance_ms ||
+        previous->at > first_due_at + tolerance_ms)
         return;
 
     /* A duplicate shows nothing, and neither does a group that did not change in its first

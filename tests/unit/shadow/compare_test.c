@@ -452,6 +452,29 @@ static void three_members_may_notify_three_times_per_interval(void **state)
     expect(0, "the only comparable");
 }
 
+/* Production had the groups before the shadow started, so the timers of its members can differ. */
+static void groups_older_than_the_shadow_may_notify_twice_per_interval(void **state)
+{
+    (void)state;
+    static const char *const alerts[] = { A, B, "alertname=C" };
+    static const char *const group_keys[] = { "{}:{alertname=\"A\"}", "{}:{alertname=\"B\"}",
+                                              "{}:{alertname=\"C\"}" };
+    shadow_fixture_init(&shadow, CONFIG("group_by: [alertname]"), /*bytes_max=*/SIZE_MAX);
+    advance_s(MINUTE);
+    for (size_t i = 0; i < ARRAY_LEN(alerts); i++)
+        (void)alert_fixture_post_at(&shadow.server, alerts[i], -HOUR * 1000, HOUR * 1000);
+    advance_s(30);
+
+    for (int member = 0; member < 2; member++) {
+        for (size_t i = 0; i < ARRAY_LEN(alerts); i++) {
+            production.group_key = group_keys[i];
+            production_notifies(alerts[i]);
+        }
+        advance_s(2 * MINUTE);
+    }
+    expect(0, "Both notified all");
+}
+
 static void four_notifications_per_interval_are_a_difference(void **state)
 {
     (void)state;
@@ -594,6 +617,7 @@ int main(void)
         CASE(early_flush_of_an_existing_group_is_no_difference),
         CASE(shorter_group_wait_needs_several_groups),
         CASE(three_members_may_notify_three_times_per_interval),
+        CASE(groups_older_than_the_shadow_may_notify_twice_per_interval),
         CASE(four_notifications_per_interval_are_a_difference),
         CASE(longer_repeat_interval_is_a_difference),
         CASE(entry_that_lives_for_the_retention_matches),
