@@ -232,7 +232,16 @@ foreach(source IN LISTS sources)
   if(TOCSIN_CASES)
     set(selection "(external_cases or not external_cases)")
   endif()
-  register_pytest(e2e_${name}.long long ${source} ${selection} TOCSIN_LONG=1 TOCSIN_CASES=${TOCSIN_CASES})
+
+  # The long tier runs the tests that are marked long, and repeats a module only if it has a larger size.
+  file(STRINGS ${source} long_markers REGEX "mark[.]long")
+  file(STRINGS ${source} long_sizes REGEX "LONG_RUN")
+  if(long_sizes)
+    register_pytest(e2e_${name}.long long ${source} ${selection} TOCSIN_LONG=1 TOCSIN_CASES=${TOCSIN_CASES})
+  elseif(long_markers)
+    register_pytest(e2e_${name}.long long ${source} "${selection} and long" TOCSIN_CASES=${TOCSIN_CASES})
+  endif()
+
   if(BUILD_KIND STREQUAL "debug")
     string(APPEND selection " and not quick")
   endif()
