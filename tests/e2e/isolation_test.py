@@ -488,6 +488,7 @@ def test_health_check_fails_without_the_broker():
 
 
 @pytest.mark.long
+@pytest.mark.crashes("metrics process failed.*a thread made no progress")
 def test_startup_is_restarted_only_without_progress():
     """The rule file is a pipe. One server blocks on it, and the other receives a line every second."""
     pipes = [Path(scratch(), "rules.yml") for _ in range(2)]
