@@ -60,6 +60,13 @@ static void track_file(struct remaining_data *remaining, uint64_t ref)
         remaining->lowest_file = file;
 }
 
+/* Returns the time before which tombstones can be dropped, after a truncation at mint. A range
+ * whose samples were all deleted gives no block, so replay would still load its chunks. */
+static int64_t tombstones_mint(const struct head *head, int64_t mint)
+{
+    return min_i64(mint, head->replay_start);
+}
+
 /* Drops the chunks and tombstones of a series that end before mint. The caller holds the stripe
  * lock. */
 static void drop_below(struct head *head, struct head_series *series, int64_t mint)
@@ -90,7 +97,7 @@ static void drop_below(struct head *head, struct head_series *series, int64_t mi
             series->commit[i] = 0; /* Commit numbers wrap around, so old ones must be cleared. */
     }
     if (series->extra)
-        intervals_cut(&series->extra->deleted, mint);
+        intervals_cut(&series->extra->deleted, tombstones_mint(head, mint));
 }
 
 static bool has_data(const struct head_series *series)
@@ -495,6 +502,7 @@ bool head_truncate_wal(struct head *head, const struct wal_truncation *truncatio
                                           .first = (uint32_t)truncation->first,
                                           .upto = (uint32_t)truncation->upto,
                                           .mint = mint,
+                                          .tombstones_mint = tombstones_mint(head, mint),
                                           .keep = keep_series,
                                           .write_from_memory = write_head,
                                           .all_from_memory = truncation->rewrite,

@@ -98,7 +98,7 @@ struct checkpoint_writer {
 
     /* Maps a series ref to its newest struct series_metadata, which the map owns. */
     struct map64 metadata;
-    int64_t mint;
+    int64_t mint, tombstones_mint;
     checkpoint_keep *keep;
     void *arg;
 };
@@ -216,7 +216,7 @@ static bool filter_record(struct checkpoint_writer *writer, struct err *err)
     case RECORD_TOMBSTONES:
         record_begin(&writer->bytes, RECORD_TOMBSTONES);
         for (size_t i = 0; i < record->n; i++) {
-            if (record->tombstones[i].interval.maxt >= writer->mint &&
+            if (record->tombstones[i].interval.maxt >= writer->tombstones_mint &&
                 writer->keep(writer->arg, record->tombstones[i].ref))
                 record_tombstone_item(&writer->bytes, record->tombstones[i].ref,
                                       record->tombstones[i].interval);
@@ -382,6 +382,7 @@ bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err)
 
     /* If the samples come from memory, a mint of INT64_MAX drops those in the files. */
     struct checkpoint_writer writer = { .mint = plan->all_from_memory ? INT64_MAX : plan->mint,
+                                        .tombstones_mint = plan->tombstones_mint,
                                         .keep = plan->keep,
                                         .arg = plan->arg };
     struct wal_options options = { .write_bytes = WRITE_BYTES };

@@ -35,7 +35,7 @@ struct checkpoint_plan {
     struct fs *fs;
     struct str dir;       /* The WAL directory. */
     uint32_t first, upto; /* The first and last segment that the checkpoint replaces. */
-    int64_t mint;
+    int64_t mint, tombstones_mint;
     checkpoint_keep *keep;
 
     /* Writes all data that must be kept from memory. It is called if part of the WAL is unreadable.
@@ -54,8 +54,9 @@ struct checkpoint_plan {
 };
 
 /* Writes checkpoint.<upto> from the previous checkpoint and the segments first to upto. It keeps
- * the series that keep() accepts, their newest metadata, and the samples, exemplars and tombstones
- * that reach mint or later. It removes no segment and no older checkpoint. */
+ * the series that keep() accepts, their newest metadata, their tombstones that reach
+ * tombstones_mint, and the samples and exemplars from mint onward. It removes no segment and no
+ * older checkpoint. */
 MUST_CHECK bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err);
 
 /* Removes the checkpoints whose number is less than `first`, or at least `end`. */

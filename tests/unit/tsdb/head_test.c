@@ -458,6 +458,40 @@ static void series_moved_to_blocks_stay_there_after_power_failure(void **state)
     memfs_free(disk);
 }
 
+/* A range whose samples were all deleted gives no block, so the next start loads its chunk from
+ * chunks_head. The tombstone must outlast both a checkpoint and a rewrite of the WAL. */
+static void range_without_block_stays_deleted_after_restart(void **state)
+{
+    (void)state;
+    for (int loses_wal = 0; loses_wal <= 1; loses_wal++) {
+        struct memfs *disk = memfs_new();
+        struct err err = { 0 };
+        struct matcher any;
+        assert_true(matcher_init(&any, MATCH_EQ, STR("__name__"), STR("m"), &err));
+        struct tsdb *db = open_db(disk, /*threads=*/0);
+        commit_sample_at(db, NOW);
+        commit_sample_at(db, NOW + 2 * BLOCK);
+        assert_true(
+            storage_delete(tsdb_storage(db), &(struct matchers){ &any, 1 }, 1, NOW, NOW, &err));
+
+        /* A checkpoint covers only the older segments. */
+        for (int i = 0; i < 4; i++)
+            assert_true(wal_cut(&db->head.wal, &err));
+        tsdb_maintain(db, NOW + 2 * BLOCK, /*stop=*/NULL);
+        if (loses_wal) {
+            assert_true(fs_remove_tree(memfs_fs(disk), STR("d/wal"), &err));
+            tsdb_maintain(db, NOW + 2 * BLOCK, /*stop=*/NULL);
+        }
+        tsdb_close(db);
+
+        db = open_db(disk, /*threads=*/0);
+        assert_int_equal(count_samples(db), 1);
+        tsdb_close(db);
+        matcher_deinit(&any);
+        memfs_free(disk);
+    }
+}
+
 /* ---- time boundaries ---- */
 
 /* NOW is the start of a block range. The third sample makes the first two due for compaction. */
@@ -1170,6 +1204,7 @@ int main(void)
         cmocka_unit_test(query_starting_at_last_block_sample_finds_it),
         cmocka_unit_test(out_of_order_samples_survive_loss_of_head_chunk_files),
         cmocka_unit_test(series_moved_to_blocks_stay_there_after_power_failure),
+        cmocka_unit_test(range_without_block_stays_deleted_after_restart),
 #ifndef __SANITIZE_THREAD__
         cmocka_unit_test(power_failure_leaves_no_torn_chunk_file),
 #endif

@@ -481,6 +481,7 @@ static void wal_checkpoint_keeps_live_series_and_newer_samples(void **state)
                                     .dir = DIR,
                                     .upto = 2,
                                     .mint = 6,
+                                    .tombstones_mint = 6,
                                     .keep = keep_even,
                                     .wal_times = &unknown,
                                     .checkpoint_times = &new_times };
@@ -622,6 +623,7 @@ static void wal_checkpoint_with_time_index_matches_full_decode(void **state)
                                             .dir = DIR,
                                             .upto = upto,
                                             .mint = mints[i],
+                                            .tombstones_mint = mints[i],
                                             .keep = keep_even,
                                             .wal_times = by_times ? &noted : &unknown,
                                             .checkpoint_times = &last };
