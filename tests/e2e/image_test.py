@@ -73,7 +73,7 @@ def builder():
         with subprocess.Popen(["tar", "-C", debian.root, "-c", "."], stdout=subprocess.PIPE) as tar:
             podman(
                 "import",
-                "--change=ENV NODE_EXTRA_CA_CERTS=/authorities.pem",
+                "--change=ENV SSL_CERT_FILE=/authorities.pem",
                 "-",
                 BASE,
                 stdin=tar.stdout,
