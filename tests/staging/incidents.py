@@ -31,9 +31,13 @@ class Incident:
     flapped: bool = False  # A notification has shown that a flush found it resolved.
     escalated_without_flap: bool = False  # It escalated before that.
     held: bool = False
+    events: list = dataclasses.field(default_factory=list)  # For the report of a failure.
 
     def age_s(self):
         return time.monotonic() - self.began
+
+    def record(self, event):
+        self.events.append(f"{self.age_s():.1f} s: {event}")
 
 
 class Incidents:
@@ -73,10 +77,17 @@ class Incidents:
                 incident.paged_after_s = incident.age_s()
                 self.deployment.audit.record_first_page(incident.name)
 
+            is_resolution = b'"status":"resolved"' in request.body
+            incident.record("resolution" if is_resolution else "page")
+
             # A replaced replica flushes at another phase, and can find an end that is never sent.
             # Without one, a page after the acknowledgement suggests that the latter was lost.
             is_new_incident = incident.acknowledged and incident.spans_replacement
-            incident.flapped |= is_new_incident or b'"status":"resolved"' in request.body
+            incident.flapped |= is_new_incident or is_resolution
+
+    def record_operation(self, name):
+        for incident in self.snapshot():
+            incident.record(name)
 
     def record_replacement(self):
         for incident in self.snapshot():

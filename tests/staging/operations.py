@@ -121,4 +121,5 @@ def operate(deployment, seconds):
         remaining = remaining or rng.sample(OPERATIONS, len(OPERATIONS))
         function = remaining.pop()
         deployment.judge.count("operations", function.__name__)
+        deployment.incidents.record_operation(function.__name__)
         function(deployment, rng)

@@ -98,6 +98,7 @@ def acknowledge_before_missed_scrapes(deployment, rng):
         if not confirmed or flapping.age_s() > MANAGER_AFTER_S - 5:
             return
         flapping.acknowledged = True
+        flapping.record("acknowledgement")
 
         # Fail the scrapes, and then allow time to escalate. wait() is true if the run is ending.
         deployment.targets.failing_scrapers.add(server)

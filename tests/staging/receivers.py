@@ -65,6 +65,7 @@ class Receivers:
     def record_escalation(self, request):
         for incident in self.deployment.incidents.mentioned_in(request):
             incident.escalated = True
+            incident.record("escalation")
             incident.escalated_without_flap |= not incident.flapped
         return self.accept(request)
 
