@@ -15,6 +15,7 @@ from harness import alert
 from receivers import HEALTHY_ROUTES, UNRELIABLE_ROUTES
 
 MISSED_AFTER_S = 60
+STOPPING_OPERATIONS = ("suspend", "stall_host", "restart", "kill")
 
 
 @dataclasses.dataclass
@@ -30,6 +31,9 @@ class Incident:
     spans_replacement: bool = False  # A replica has started with an empty disk since it began.
     flapped: bool = False  # A notification has shown that a flush found it resolved.
     escalated_without_flap: bool = False  # It escalated before that.
+    spans_stop: bool = False  # A replica has been suspended or restarted since it began.
+    is_disputed: bool = False  # The servers of the pair disagree, or a flush may still think so.
+    paged_while_disputed: bool = False  # This counts only after a replica was stopped.
     held: bool = False
     events: list = dataclasses.field(default_factory=list)  # For the report of a failure.
 
@@ -84,10 +88,12 @@ class Incidents:
             # Without one, a page after the acknowledgement suggests that the latter was lost.
             is_new_incident = incident.acknowledged and incident.spans_replacement
             incident.flapped |= is_new_incident or is_resolution
+            incident.paged_while_disputed |= incident.is_disputed and incident.spans_stop
 
     def record_operation(self, name):
         for incident in self.snapshot():
             incident.record(name)
+            incident.spans_stop |= name in STOPPING_OPERATIONS
 
     def record_replacement(self):
         for incident in self.snapshot():

@@ -171,6 +171,10 @@ class Judge:
         outcomes = self.counts.get("outcomes, healthy receivers", collections.Counter())
         if outcomes["unknown"] > max(1, outcomes.total() / 100):
             self.fail("report", "too many unknown outcomes", outcomes)
+        expected = self.counts.get("expected failures", collections.Counter())
+        checks = self.counts.get("checks", collections.Counter())
+        if expected.total() > 2 + checks["acknowledgement"] / 10:
+            self.fail("false escalation", "too many expected failures", expected)
         for topic, counts in sorted(self.counts.items()):
             print(f"{topic}: " + ", ".join(f"{name} {n}" for name, n in sorted(counts.items())))
         print(f"slowest page: {max(self.page_delays, default=0):.1f} s")

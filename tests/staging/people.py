@@ -101,16 +101,22 @@ def acknowledge_before_missed_scrapes(deployment, rng):
         flapping.record("acknowledgement")
 
         # Fail the scrapes, and then allow time to escalate. wait() is true if the run is ending.
+        flapping.is_disputed = True
         deployment.targets.failing_scrapers.add(server)
         wait(16)
         deployment.targets.failing_scrapers.remove(server)
-        if wait(MANAGER_AFTER_S + 25):
+        wait(15)  # An evaluation, a flush and two peer timeouts.
+        flapping.is_disputed = False
+        if wait(MANAGER_AFTER_S + 10):
             return
 
     judge.count("checks", "acknowledgement")
     if steady.escalated:
         judge.fail("false escalation", "the alert was acknowledged", steady)
-    if flapping.escalated_without_flap:
+    if flapping.escalated_without_flap and flapping.paged_while_disputed:
+        # docs/concepts/guarantees.md lists this violation.
+        judge.count("expected failures", "a shifted flush ends an acknowledgement")
+    elif flapping.escalated_without_flap:
         judge.fail("false escalation", "the alert was acknowledged and did not flap", flapping)
     if not ignored.escalated:
         judge.fail("missed escalation", "the alert was not acknowledged", ignored)
