@@ -28,7 +28,7 @@ class Incident:
     fired_after_s: dict = dataclasses.field(default_factory=dict)  # By the name of the server.
     escalated: bool = False
     acknowledged: bool = False
-    spans_replacement: bool = False  # A replica has started with an empty disk since it began.
+    spans_replacement: bool = False  # A replica has been given an empty disk since it began.
     flapped: bool = False  # A notification has shown that a flush found it resolved.
     escalated_without_flap: bool = False  # It escalated before that.
     spans_stop: bool = False  # A replica has been suspended or restarted since it began.
@@ -43,18 +43,26 @@ class Incident:
     def record(self, event):
         self.events.append(f"{self.age_s():.1f} s: {event}")
 
+    def record_operation(self, name):
+        self.record(name)
+        self.spans_replacement |= name == "replace"
+        self.spans_stop |= name in STOPPING_OPERATIONS
+
 
 class Incidents:
     """The open incidents. Any thread may call the methods."""
 
     def __init__(self, deployment):
         self.deployment, self.open = deployment, {}
+        self.current_operation = None
         self.numbers = itertools.count()
         self.routes = itertools.cycle(HEALTHY_ROUTES)
 
     def begin(self, source, route):
         incident = Incident(f"incident{next(self.numbers):06}", source, route)
         self.open[incident.name] = incident
+        if operation := self.current_operation:
+            incident.record_operation(operation)
         return incident
 
     @contextlib.contextmanager
@@ -90,14 +98,18 @@ class Incidents:
             incident.flapped |= is_new_incident or is_resolution
             incident.paged_while_disputed |= incident.is_disputed and incident.spans_stop
 
-    def record_operation(self, name):
+    @contextlib.contextmanager
+    def during_operation(self, name):
+        """Records an operation in the incidents that are open or begin while it runs. A start lasts
+        until the replica is ready, which can be long after its first flush.
+        """
+        self.current_operation = name
         for incident in self.snapshot():
-            incident.record(name)
-            incident.spans_stop |= name in STOPPING_OPERATIONS
-
-    def record_replacement(self):
-        for incident in self.snapshot():
-            incident.spans_replacement = True
+            incident.record_operation(name)
+        try:
+            yield
+        finally:
+            self.current_operation = None
 
     def advance(self):
         """Ends the incidents that were paged or missed, and posts those of the source `client`."""

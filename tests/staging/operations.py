@@ -90,7 +90,6 @@ def replace(deployment, rng):
         for directory in Path(replica.data).iterdir():
             shutil.rmtree(directory)
         replica.start()
-        deployment.incidents.record_replacement()
 
 
 @operation(weight=1)
@@ -121,5 +120,5 @@ def operate(deployment, seconds):
         remaining = remaining or rng.sample(OPERATIONS, len(OPERATIONS))
         function = remaining.pop()
         deployment.judge.count("operations", function.__name__)
-        deployment.incidents.record_operation(function.__name__)
-        function(deployment, rng)
+        with deployment.incidents.during_operation(function.__name__):
+            function(deployment, rng)
