@@ -8,4 +8,4 @@ pytestmark = [pytest.mark.extended, pytest.mark.busy, pytest.mark.slow]
 
 
 def test_cluster_with_all_features_survives_random_faults():
-    run_staging(1800 if LONG_RUN else 120)
+    run_staging(3600 if LONG_RUN else 120)

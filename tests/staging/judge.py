@@ -33,7 +33,7 @@ FAILURE_COUNTERS = rb"(?m)^(tocsin_(?:sender|metrics_process)_failures_total\S*)
 
 # The last quarter of a run may exceed the second by this factor plus the margin. A shorter run than
 # STEADY_RUN_S is still filling its retention periods and caches, and may double.
-GROWTH_FACTOR, STEADY_RUN_S = 1.1, 1800
+GROWTH_FACTOR, STEADY_RUN_S = 1.1, 3600
 GROWTH_MARGINS = {"MiB": 4, "descriptors": 20}
 
 # These modes judge delays instead of growth.

@@ -27,7 +27,7 @@ from judge import Judge
 
 def parse_options():
     parser = argparse.ArgumentParser("./dev staging", description=__doc__, allow_abbrev=False)
-    parser.add_argument("--seconds", type=int, default=1800, help="duration (default: 1800)")
+    parser.add_argument("--seconds", type=int, default=3600, help="duration (default: 3600)")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="default: random")
     modes = {
         "valgrind": "run one replica under Valgrind, and judge only memory errors",
