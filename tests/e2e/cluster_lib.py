@@ -13,7 +13,6 @@ import time
 from collections import Counter
 
 from harness import (
-    ROOT,
     TOCSIN,
     Server,
     Sink,
@@ -21,6 +20,7 @@ from harness import (
     free_port,
     get_json,
     post_alerts,
+    preload_library,
     scratch,
     wait_for,
 )
@@ -38,20 +38,7 @@ class Clock:
     """An adjustable clock for a process that is started with `env`."""
 
     def __init__(self):
-        directory = scratch()
-        self.env = {"LD_PRELOAD": f"{directory}/skewed_clock.so", "SKEW_FILE": f"{directory}/skew"}
-        subprocess.run(
-            [
-                "cc",
-                "-D_GNU_SOURCE",
-                "-shared",
-                "-fPIC",
-                "-o",
-                self.env["LD_PRELOAD"],
-                f"{ROOT}/tests/e2e/preload/skewed_clock.c",
-            ],
-            check=True,
-        )
+        self.env = {"LD_PRELOAD": preload_library("skewed_clock"), "SKEW_FILE": scratch() + "/skew"}
         self.skew(0)
 
     def skew(self, seconds):

@@ -118,6 +118,15 @@ def scratch():
     return directory
 
 
+@functools.cache
+def preload_library(name):
+    """Compiles preload/<name>.c, and returns the path of the library for LD_PRELOAD."""
+    library = f"{scratch()}/{name}.so"
+    source = f"{ROOT}/tests/e2e/preload/{name}.c"
+    subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", library, source], check=True)
+    return library
+
+
 _port_reservations = []
 
 

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from harness import (
-    ROOT,
     Server,
     Sink,
     alert,
@@ -18,7 +17,7 @@ from harness import (
     child_processes,
     get_json,
     post_alerts,
-    run,
+    preload_library,
     samples,
     scratch,
     wait_for,
@@ -30,10 +29,7 @@ pytestmark = [pytest.mark.release, pytest.mark.slow]
 
 @pytest.fixture(scope="module")
 def library():
-    path = scratch() + "/planted_fault.so"
-    source = ROOT + "/tests/e2e/preload/planted_fault.c"
-    assert run(["cc", "-shared", "-fPIC", "-o", path, source]).returncode == 0
-    return path
+    return preload_library("planted_fault")
 
 
 class Receivers(HttpServer):

@@ -11,7 +11,7 @@ import re
 
 import pytest
 
-from harness import ROOT, Server, free_port, require_program, scratch, wait_for
+from harness import ROOT, Server, free_port, preload_library, require_program, scratch, wait_for
 from http_lib import HttpHandler, HttpServer
 
 webdriver = pytest.importorskip(
@@ -149,10 +149,11 @@ class Browser:
         ):
             options.add_argument(a)
         options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
-        self.driver = webdriver.Chrome(
-            service=webdriver.chrome.service.Service(require_program("chromedriver")),
-            options=options,
+        service = webdriver.chrome.service.Service(
+            require_program("chromedriver"),
+            env={**os.environ, "LD_PRELOAD": preload_library("no_network_changes")},
         )
+        self.driver = webdriver.Chrome(service=service, options=options)
         atexit.register(self.driver.quit)
         self.driver.execute_cdp_cmd("Performance.enable", {"timeDomain": "threadTicks"})
         self.phone(False)

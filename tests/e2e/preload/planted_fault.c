@@ -3,7 +3,6 @@
  * file that the variable FAULT_FILE names.
  *
  * While the file that TASK_LIMIT_FILE names exists, no thread or process can be created. */
-#define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
