@@ -7,7 +7,7 @@ import pytest
 from harness import require_program, skip_missing
 from staging_lib import run_staging
 
-pytestmark = [pytest.mark.release, pytest.mark.long]
+pytestmark = [pytest.mark.release, pytest.mark.long, pytest.mark.busy]
 
 
 def test_libraries_have_no_memory_errors_under_random_faults():

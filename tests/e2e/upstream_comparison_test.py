@@ -8,7 +8,7 @@ import pytest
 from harness import ROOT, TOCSIN, require_program, run
 from net_lib import need_own_mounts
 
-pytestmark = [pytest.mark.release, pytest.mark.long]
+pytestmark = [pytest.mark.release, pytest.mark.long, pytest.mark.busy]
 
 
 def test_random_schedules_lose_no_incident():
