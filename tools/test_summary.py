@@ -151,6 +151,8 @@ def main(directories, shows_costs):
             "Not counted as tests: "
             + ", ".join(f"{count:,} {kind}" for kind, count in items.items())
         )
+    if not results:
+        print("No test ran. To list the names: ctest --test-dir build/PRESET -N -C Long")
     totals = collections.Counter(result.status for result in results)
     skipped = f", {totals['skipped']} skipped" if totals["skipped"] else ""
     print(f"{totals['passed']} passed, {totals['failed']} failed{skipped}")
