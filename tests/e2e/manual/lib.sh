@@ -44,9 +44,13 @@ replace() {
     sed -i "s#$1#$2#g" "$HOME"/blocks/*
 }
 
-# Repeats a command until it succeeds. docs_test.py limits the duration of the whole script.
+# Repeats a command until it succeeds, and shows what the last `run` printed after each failure.
+# docs_test.py limits the duration of the whole script.
 eventually() {
-    until "$@"; do sleep 0.3; done
+    until "$@"; do
+        [ ! -e "$HOME/stdout" ] || cat "$HOME/stdout" >&2
+        sleep 0.3
+    done
 }
 
 fails() {
