@@ -228,6 +228,15 @@ wall_ms alert_reports_firing_since(const struct alert_reports *set, struct wire_
     return min_i64(first_start_from(set, now, INT64_MIN), wire_time_to_ms(now));
 }
 
+bool alert_reports_fired_before(const struct alert_reports *set, struct wire_time now, wall_ms time)
+{
+    for (const struct alert_report *report = set->v; report < set->v + set->n; report++)
+        if (report->group && report->starts_at < time && is_unexpired(report, now) &&
+            counts(report, resolution_of(set, report)))
+            return true;
+    return set->local.fired_at < time;
+}
+
 bool alert_reports_end_is_repeated(const struct alert_reports *set, struct wire_time now)
 {
     wall_ms last_end = 0;

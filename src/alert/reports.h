@@ -146,6 +146,11 @@ wall_ms alert_reports_no_data_since(const struct alert_reports *set);
 /* Returns the start of the earliest firing that counts at `now`, but no time after `now`. */
 wall_ms alert_reports_firing_since(const struct alert_reports *set, struct wire_time now);
 
+/* Returns true if the alert's current firing began before `time`. A client may reuse a start, so
+ * only those of rules count. Otherwise, the first report that this replica has seen decides. */
+bool alert_reports_fired_before(const struct alert_reports *set, struct wire_time now,
+                                wall_ms time);
+
 /* Returns true if an alert that does not fire has a repeated end, which leaves its incident open
  * (rule 12). */
 bool alert_reports_end_is_repeated(const struct alert_reports *set, struct wire_time now);

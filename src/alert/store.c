@@ -1197,7 +1197,7 @@ bool alert_store_may_inhibit(const struct alert_store *store, const struct alert
 
     /* A source from before a gap may have resolved unnoticed, so it does not inhibit a later
      * incident. Nor does it inhibit a resolution, without which that incident looks notified. */
-    return target->reports->local.fired_at < last_gap(store, source) &&
+    return alert_reports_fired_before(target->reports, now, last_gap(store, source)) &&
            alert_slot_state(target, now) != ALERT_RESOLVED;
 }
 

@@ -391,6 +391,40 @@ static void alert_inhibits_only_while_latest_record_is_firing(void **state)
     assert_false(may_inhibit_posted_target(local, "Target", at_s(260)));
 }
 
+/* A replica starts with an empty disk at 100 s. Its peer has last renewed the inhibiting alert at
+ * 90 s, and renews the target at 101 s. Then the replica's own rule or client reports the target.
+ * Returns true if it may be inhibited. */
+static bool may_inhibit_on_empty_disk(struct report target_report)
+{
+    reset_stores();
+    restart(local, (struct gap){ .from_s = 100, .until_s = 100 });
+    (void)merge_from_peer(local, at_s(102), RULE_FIRING(.received_s = 90, .ends_s = 330));
+
+    const struct label target_name = { STR("alertname"), STR("Target") };
+    struct alert_slot *target;
+    target_report.received_s = 101;
+    target_report.ends_s = 341;
+    struct alert_spec spec = spec_of(target_report);
+    spec.labels.v = &target_name;
+    (void)merge_from_peer(local, at_s(102), spec);
+
+    spec.updated_at = at_s(110);
+    if (target_report.from_rule)
+        spec.starts_at = at_s(110);
+    (void)alert_store_put(local, at_s(110), &spec, &target);
+    return alert_store_may_inhibit(local, alert_in(local), target, at_s(110));
+}
+
+static void copy_inhibits_what_a_peers_rule_fired_before_the_start(void **state)
+{
+    (void)state;
+    assert_true(may_inhibit_on_empty_disk((struct report){ .from_rule = true, .starts_s = 20 }));
+    assert_false(may_inhibit_on_empty_disk((struct report){ .from_rule = true, .starts_s = 101 }));
+
+    /* A client may give a new incident the start of an old one. */
+    assert_false(may_inhibit_on_empty_disk((struct report){ .from = API_CLIENT, .starts_s = 20 }));
+}
+
 /* A client posts a start in the future by mistake, and then corrects or resolves the alert. The
  * peer must adopt the corrected end in both cases: 4000 s (still firing) and 12 s (resolved). */
 static void correction_supersedes_resent_future_start(void **state)
@@ -2993,6 +3027,7 @@ int main(void)
         TEST(resolution_of_one_server_ends_the_report_of_the_other),
         TEST(anonymous_resolution_ends_earlier_records_only),
         TEST(alert_inhibits_only_while_latest_record_is_firing),
+        TEST(copy_inhibits_what_a_peers_rule_fired_before_the_start),
         TEST(correction_supersedes_resent_future_start),
         TEST(new_firing_supersedes_old_resolution_on_a_clock_that_is_behind),
         TEST(report_from_before_a_gap_inhibits_only_known_incidents),
