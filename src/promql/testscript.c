@@ -348,7 +348,7 @@ static bool run_load(struct script *script, struct str rest, bool nhcb)
     while (next_line(script, &line) && line.n) {
         struct script_line parsed;
         struct err err = { 0 };
-        if (!script_line_parse(&script->arena, line, &parsed, &err))
+        if (!script_line_parse_load(&script->arena, line, &parsed, &err))
             return script_fail(script, "%s", err.text);
         if (parsed.is_start_times) {
             starts = parsed;

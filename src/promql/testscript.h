@@ -37,8 +37,8 @@ struct script_item {
 struct script_line {
     struct labels labels;
 
-    /* The line has the form metric@st. Then `starts` holds offsets in milliseconds, and has_start
-     * marks the positions that have one. */
+    /* The line has the form metric@st. Then `v` is NULL, `starts` holds offsets in milliseconds,
+     * and has_start marks the positions that have one. */
     bool is_start_times;
     struct script_item *v;
     int64_t *starts;
@@ -56,6 +56,10 @@ MUST_CHECK bool script_line_parse(struct arena *arena, struct str text, struct s
  * limit, because users write "0x10000000" for a series that never ends. */
 MUST_CHECK bool script_line_parse_first(struct arena *arena, struct str text, size_t wanted,
                                         struct script_line *out, struct err *err);
+
+/* Like script_line_parse(), but also accepts the start times that a `load` command may have. */
+MUST_CHECK bool script_line_parse_load(struct arena *arena, struct str text,
+                                       struct script_line *out, struct err *err);
 
 /* Appends h in series notation, with its fields in a fixed order. */
 void script_histogram_write(struct buf *out, const struct float_histogram *h);

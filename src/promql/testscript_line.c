@@ -406,14 +406,8 @@ static size_t metric_end(struct str s)
     return s.n;
 }
 
-bool script_line_parse(struct arena *arena, struct str text, struct script_line *out,
-                       struct err *err)
-{
-    return script_line_parse_first(arena, text, SIZE_MAX, out, err);
-}
-
-bool script_line_parse_first(struct arena *arena, struct str text, size_t wanted,
-                             struct script_line *out, struct err *err)
+static bool parse_line(struct arena *arena, struct str text, size_t wanted, bool allows_start_times,
+                       struct script_line *out, struct err *err)
 {
     size_t end = metric_end(text);
     *out = (struct script_line){ 0 };
@@ -423,7 +417,7 @@ bool script_line_parse_first(struct arena *arena, struct str text, size_t wanted
     struct cursor cursor = {
         .text = str_from(text, end), .arena = arena, .out = out, .wanted = wanted, .err = err
     };
-    if (str_starts(cursor.text, STR("@st"))) {
+    if (allows_start_times && str_starts(cursor.text, STR("@st"))) {
         out->is_start_times = true;
         cursor.text = str_from(cursor.text, 3);
     }
@@ -448,6 +442,24 @@ bool script_line_parse_first(struct arena *arena, struct str text, size_t wanted
             return false;
     }
     return true;
+}
+
+bool script_line_parse(struct arena *arena, struct str text, struct script_line *out,
+                       struct err *err)
+{
+    return parse_line(arena, text, SIZE_MAX, /*allows_start_times=*/false, out, err);
+}
+
+bool script_line_parse_first(struct arena *arena, struct str text, size_t wanted,
+                             struct script_line *out, struct err *err)
+{
+    return parse_line(arena, text, wanted, /*allows_start_times=*/false, out, err);
+}
+
+bool script_line_parse_load(struct arena *arena, struct str text, struct script_line *out,
+                            struct err *err)
+{
+    return parse_line(arena, text, SIZE_MAX, /*allows_start_times=*/true, out, err);
 }
 
 /* ---- Writing ---- */

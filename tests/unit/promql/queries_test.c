@@ -167,7 +167,7 @@ static void load(void)
     struct err err = { 0 };
     for (struct str rest = scenario_more(), line; rest.n && str_split(&rest, '\n', &line);
          starts = l) {
-        if (!script_line_parse(scenario_arena(), line, &l, &err))
+        if (!script_line_parse_load(scenario_arena(), line, &l, &err))
             fail_msg("%s", err.text);
         for (size_t i = 0; i < l.n && !l.is_start_times; i++) {
             int64_t t = scenario_span("from", 0) + (int64_t)i * scenario_ms(scenario_word(1));

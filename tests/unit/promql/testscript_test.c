@@ -48,7 +48,7 @@ static void line(void)
     bool ok = scenario_has("first")
                   ? script_line_parse_first(scenario_arena(), text,
                                             (size_t)scenario_number("first", 0), &l, &err)
-                  : script_line_parse(scenario_arena(), text, &l, &err);
+                  : script_line_parse_load(scenario_arena(), text, &l, &err);
     assert_int_equal(ok, err.code == ERR_NONE);
     if (!ok) {
         scenario_print_err(&err);
