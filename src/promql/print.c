@@ -86,6 +86,25 @@ static void print_duration(struct buf *out, const struct promql_duration *d)
         duration_write(out, d->ms);
 }
 
+/* Returns true for arithmetic whose first operand is a literal. */
+static bool is_arithmetic_on_literal(const struct promql_node *expr)
+{
+    const struct promql_node *first = expr;
+    while (first->kind == NODE_DURATION && first->u.duration.kind == DUR_OP)
+        first = first->u.duration.lhs;
+    return first != expr && first->kind == NODE_NUMBER;
+}
+
+/* A literal ends an offset, so arithmetic that starts with one needs parentheses. The source has
+ * none if it was written with two signs, as in `offset --5 - 1`. */
+static void print_offset(struct buf *out, const struct promql_duration *offset)
+{
+    const bool needs_parentheses = offset->expr && is_arithmetic_on_literal(offset->expr);
+    buf_c(out, needs_parentheses ? " offset (" : " offset ");
+    print_duration(out, offset);
+    buf_c(out, needs_parentheses ? ")" : "");
+}
+
 /* Prints the modifiers. extended_first places `anchored` or `smoothed` before @ instead of after
  * it. */
 static void print_modifiers(struct buf *out, const struct promql_time_modifiers *modifiers,
@@ -106,10 +125,8 @@ static void print_modifiers(struct buf *out, const struct promql_time_modifiers 
     }
     if (!extended_first)
         buf_c(out, extended);
-    if (modifiers->offset.expr || modifiers->offset.ms) {
-        buf_c(out, " offset ");
-        print_duration(out, &modifiers->offset);
-    }
+    if (modifiers->offset.expr || modifiers->offset.ms)
+        print_offset(out, &modifiers->offset);
 }
 
 /* Prints name{m1,m2}. Up to 64 matchers are sorted by their text; more keep their original

@@ -39,6 +39,7 @@ static void promql_operator_precedence_matches_prometheus(void **state)
     prints_as("-x offset 5m", "-x offset 5m");
     prints_as("x offset -2 ^ 2", "x offset -2s ^ 2");
     prints_as("x offset (1) + 2", "x offset (1) + 2");
+    prints_as("x offset --5 - 1", "x offset (5 - 1)");
 }
 static void printed_promql_is_sorted_and_quoted(void **state)
 {
