@@ -455,8 +455,11 @@ def describe(verdict, case, sides):
         if op.kind in ("move", "edit"):
             target = f" rule{op.rule}"
         rows["operations"] += periods(op.kind + target, [op[:2]])
-    for name, side in sides.items():
-        notices = [n for n in side.notices[case.channel, subject.labels["id"]] if n.time <= until]
+    timelines = [(name, side, case.channel) for name, side in sides.items()]
+    if verdict in ("false step", "unescalated"):
+        timelines += [(f"{name} steps", side, "manager") for name, side in sides.items()]
+    for name, side, channel in timelines:
+        notices = [n for n in side.notices[channel, subject.labels["id"]] if n.time <= until]
         changes = [
             now
             for before, now in zip([None, *notices], notices)
@@ -470,5 +473,5 @@ def describe(verdict, case, sides):
         f"  {verdict}: alert {subject.labels['id']} ({subject.labels['alertname']}, "
         f"for {subject.wait} s) in a group of {len(case.members)} on {case.channel}, "
         f"incident {case.start}-{case.end}",
-        *(f"    {title:11}{', '.join(row) or 'nothing'}" for title, row in rows.items()),
+        *(f"    {title:16}{', '.join(row) or 'nothing'}" for title, row in rows.items()),
     ]

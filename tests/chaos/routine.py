@@ -79,6 +79,15 @@ class RoutineCase(Case):
         times = self.times(side, status, self.start, self.next_start, channel)
         return [t for t in times if self.last(side, t, channel).status != status]
 
+    def is_matched(self, other, moment, channel=None):
+        """Returns whether the side `other` sent the alert as firing at about this moment."""
+        slack = self.subject.slack
+        return bool(self.times(other, "firing", moment - slack, moment + slack, channel))
+
+    def longest_turn_s(self):
+        """Returns for how long the last replica waits between a flush and its notification."""
+        return (self.schedule.count - 1) * self.schedule.timers.peer_timeout
+
     def is_certain(self, periods, moment):
         """Returns whether one of the periods applies at a moment, whatever the phase of scrapes."""
         slack = max(alert.slack for alert in self.schedule.alerts)
@@ -86,20 +95,17 @@ class RoutineCase(Case):
 
     def awaits_inhibitor(self, moment):
         """Returns whether the alert began after a restart, and its inhibitor may not have been
-        reported again by a moment. A restarted Alertmanager pages in that case too. It does not
-        apply if both alerts come from the replicas' own rules.
+        reported again by a moment. A page is then a known violation, and a restarted Alertmanager
+        sends it too.
         """
         since = moment - self.schedule.renewal_s
-        link = self.subject.labels.get("link")
-        sources = {a.source for a in self.schedule.alerts if a.labels.get("link") == link}
-        is_posted = sources != {"rule"} or self.schedule.layout == "split"
         noticed_by = min(self.start + self.subject.wait + self.subject.slack, moment)
 
         # The alert begins again if one server of a pair renews it after the other has resolved it.
         if self.subject.source in ("rule", "pair") and 0 <= moment - self.end <= self.subject.slack:
             noticed_by = moment
         restarts = [op.start for op in self.schedule.operations if "reload" not in op.kind]
-        return is_posted and any(since < restart < noticed_by for restart in restarts)
+        return any(since < restart < noticed_by for restart in restarts)
 
     def must_begin_inhibited(self):
         """Returns whether an inhibition makes a page false at group_wait after the alert fires."""
@@ -108,18 +114,17 @@ class RoutineCase(Case):
 
     def check_false_page(self, own, other):
         """A page is false while the alert is pending, has ended or is muted."""
-        quiet = [*self.subject.silences, (self.end, self.next_start)]
+        quiet = [*self.subject.silences, (self.end + self.longest_turn_s(), self.next_start)]
         verdict = None
         for moment in self.changes_to(own, "firing"):
+            if self.is_matched(other, moment):
+                continue
             is_pending = (
                 self.start + self.subject.slack < moment < self.start + self.subject.wait - 1
             )
-            alike = self.times(
-                other, "firing", moment - self.subject.slack, moment + self.subject.slack
-            )
-            if (is_pending or self.is_certain(quiet, moment)) and not alike:
+            if is_pending or self.is_certain(quiet, moment):
                 return "false page"
-            if self.is_certain(self.subject.inhibitions, moment) and not alike:
+            if self.is_certain(self.subject.inhibitions, moment):
                 if not self.awaits_inhibitor(moment):
                     return "false page"
                 verdict = "uninhibited"
@@ -131,20 +136,23 @@ class RoutineCase(Case):
             # A flush can find the previous incident's end, and send it after waiting for its turn.
             since = self.start + self.subject.wait
             if self.last(own, moment).time < self.start:
-                since += (self.schedule.count - 1) * self.schedule.timers.peer_timeout
+                since += self.longest_turn_s()
             is_firing = self.is_certain([(since, self.end)], moment)
             if is_firing and not self.is_disturbed(moment - self.tolerance, moment):
                 return "false resolution"
         return None
 
     def check_false_step(self, own, other):
-        """A step is false after an acknowledgement, or before its time in a new incident."""
+        """A step is false after an acknowledgement, or before its time in a new incident. The other
+        side can send the same step, if none of its flushes has found the end of the last incident.
+        """
         steps = self.changes_to(own, "firing", "manager") if self.channel == "pager" else []
         acks = self.times(own, "acknowledged", self.start, self.end, "ack")
         fires_at = self.start + self.subject.wait
         is_new = self.last(own, fires_at).status != "firing" and not self.is_disturbed(0, fires_at)
         for moment in steps:
             is_early = is_new and fires_at < moment < fires_at + self.schedule.escalate_after - 1
+            is_early = is_early and not self.is_matched(other, moment, "manager")
             if is_early or (acks and acks[0] + 3 < moment):
                 return "false step"
         return None
