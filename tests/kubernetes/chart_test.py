@@ -137,7 +137,13 @@ def test_rollout_rollback_and_pod_deletion_notify_each_alert_once(release):
     wait_for("a notification for each alert", lambda: expected <= set(notified()))
     wait_for_duplicates(release)
     assert len(expected) > 20
-    assert {key: count for key, count in notified().items() if count > 1} == {}
+    repeated = {key for key, count in notified().items() if count > 1}
+    arrivals = [
+        (time.strftime("%T", time.gmtime(arrived_at)), body["groupLabels"], body["externalURL"])
+        for arrived_at, body in release.notifications()
+        if body["groupLabels"].get("id") in repeated
+    ]
+    assert not repeated, arrivals
     print(f"{len(expected)} alerts were notified once each.")
 
     # Replicas that start together may notify before they find each other, so duplicates are permitted.
