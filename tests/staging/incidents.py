@@ -28,10 +28,10 @@ class Incident:
     fired_after_s: dict = dataclasses.field(default_factory=dict)  # By the name of the server.
     escalated: bool = False
     acknowledged: bool = False
-    spans_replacement: bool = False  # A replica has been given an empty disk since it began.
+    spans_replacement: bool = False  # A replica has been given an empty disk during the incident.
     flapped: bool = False  # A notification has shown that a flush found it resolved.
     escalated_without_flap: bool = False  # It escalated before that.
-    spans_stop: bool = False  # A replica has been suspended or restarted since it began.
+    spans_stop: bool = False  # A replica has been suspended or restarted during the incident.
     is_disputed: bool = False  # The servers of the pair disagree, or a flush may still think so.
     paged_while_disputed: bool = False  # This counts only after a replica was stopped.
     held: bool = False
