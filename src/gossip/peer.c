@@ -7,7 +7,8 @@
  * periodically. PEER_STOP leads to STOPPED.
  *
  * - L1: `members` is sorted by name and has no duplicates. `position` is the local node's index in
- *   it, or 0 if it is absent.
+ *   it, or 0 before it has joined. The local node stays in it while it leaves the cluster, because
+ *   the layers above take the member at `position` for themselves.
  * - L2: `failed` holds each address at most once, and never the address of a member.
  * - L3: A join stays in `joins` until its result arrives. Joins beyond JOINS_MAX are postponed to
  *   the next round of their task.
@@ -365,7 +366,7 @@ static void member_left(struct peer *peer, struct str name, bool dead)
 {
     bool found;
     size_t at = member_search(peer, name, &found);
-    if (!found)
+    if (!found || str_eq(name, peer->name)) /* L1 */
         return;
 
     struct member *member = peer->members[at];

@@ -495,13 +495,12 @@ static void leave_is_reported_and_stops_reconnecting(void **state)
     advance_ms(60000);
 
     expect_owner_calls("leave completed\n");
-    expect_log_lines("Peer self has left the cluster\n");
+    expect_log_lines("");
     assert_int_equal(reported.dials_count, 1);
     assert_int_equal(reported.lookups, 1);
 }
 
-/* Starting and leaving would call all three callbacks. The empty member list shows that the node
- * has left. */
+/* Starting and leaving would call all three callbacks. */
 static void optional_callbacks_may_be_null(void **state)
 {
     (void)state;
@@ -513,7 +512,7 @@ static void optional_callbacks_may_be_null(void **state)
     start_node(config);
     handle_event(GOSSIP_LEAVE);
 
-    assert_int_equal(reported.view.members_count, 0);
+    assert_int_equal(counter_get(&local.peer_stats.left), 1);
 }
 
 #define TEST(function) cmocka_unit_test_setup_teardown(function, NULL, tear_down)

@@ -832,6 +832,20 @@ static void departed_member_frees_its_position(void **state)
     assert_int_equal(counter_get(&local.stats.left), 1);
 }
 
+/* At position 0, it would announce the shutdown of "a", and the next member would take over. */
+static void local_node_keeps_its_position_while_it_leaves(void **state)
+{
+    (void)state;
+    start_without_peers();
+    member_joins("a", host(2));
+
+    member_leaves("self");
+
+    const struct peer_view view = current_view();
+    assert_int_equal(view.position, 1);
+    assert_text_equal(view.members[view.position].name, "self");
+}
+
 static void departure_of_an_unknown_member_is_ignored(void **state)
 {
     (void)state;
@@ -991,6 +1005,7 @@ int main(void)
         TEST(position_is_the_index_among_the_sorted_names),
         TEST(position_is_zero_while_the_local_node_is_no_member),
         TEST(departed_member_frees_its_position),
+        TEST(local_node_keeps_its_position_while_it_leaves),
         TEST(departure_of_an_unknown_member_is_ignored),
         TEST(member_that_fails_and_returns_is_logged_and_listed_once),
         TEST(update_changes_the_address_without_a_log_message),
