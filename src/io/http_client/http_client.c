@@ -986,5 +986,7 @@ static void complete_transfer(struct http_call_state *state, CURLcode code)
     else if (code == CURLE_OK && status != 0 && state->response.head_status == 0)
         err_set_cause(&state->err, ERR_IO, ERR_CAUSE_TRUNCATED,
                       "net/http: HTTP/1.x transport connection broken: unexpected EOF");
+    else if (status < 200 && state->err.code == ERR_NONE)
+        err_set(&state->err, ERR_IO, "malformed HTTP response: it has no final status code");
     deliver_result(state);
 }
