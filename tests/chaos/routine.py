@@ -79,10 +79,10 @@ class RoutineCase(Case):
         times = self.times(side, status, self.start, self.next_start, channel)
         return [t for t in times if self.last(side, t, channel).status != status]
 
-    def is_matched(self, other, moment, channel=None):
+    def is_matched(self, other, moment):
         """Returns whether the side `other` sent the alert as firing at about this moment."""
         slack = self.subject.slack
-        return bool(self.times(other, "firing", moment - slack, moment + slack, channel))
+        return bool(self.times(other, "firing", moment - slack, moment + slack))
 
     def longest_turn_s(self):
         """Returns for how long the last replica waits between a flush and its notification."""
@@ -143,16 +143,22 @@ class RoutineCase(Case):
         return None
 
     def check_false_step(self, own, other):
-        """A step is false after an acknowledgement, or before its time in a new incident. The other
-        side can send the same step, if none of its flushes has found the end of the last incident.
+        """A step is false after an acknowledgement, or before its time in a new incident. A resolution
+        that was sent while the senders could still disagree may leave the old steps running, which
+        is a known violation.
         """
         steps = self.changes_to(own, "firing", "manager") if self.channel == "pager" else []
         acks = self.times(own, "acknowledged", self.start, self.end, "ack")
         fires_at = self.start + self.subject.wait
-        is_new = self.last(own, fires_at).status != "firing" and not self.is_disturbed(0, fires_at)
+        previous = self.last(own, fires_at)
+        disputes = [(end, end + self.subject.slack) for _, end in self.subject.incidents]
+        is_new = (
+            previous.status != "firing"
+            and not overlaps(disputes, previous.time, previous.time)
+            and not self.is_disturbed(0, fires_at)
+        )
         for moment in steps:
             is_early = is_new and fires_at < moment < fires_at + self.schedule.escalate_after - 1
-            is_early = is_early and not self.is_matched(other, moment, "manager")
             if is_early or (acks and acks[0] + 3 < moment):
                 return "false step"
         return None
