@@ -230,11 +230,18 @@ wall_ms alert_reports_firing_since(const struct alert_reports *set, struct wire_
 
 bool alert_reports_fired_before(const struct alert_reports *set, struct wire_time now, wall_ms time)
 {
+    if (set->local.fired_at < time)
+        return true;
+
+    /* A report can outlive its incident. */
+    if (set->incident.period.closed_at >= time)
+        return false;
+
     for (const struct alert_report *report = set->v; report < set->v + set->n; report++)
         if (report->group && report->starts_at < time && is_unexpired(report, now) &&
             counts(report, resolution_of(set, report)))
             return true;
-    return set->local.fired_at < time;
+    return false;
 }
 
 bool alert_reports_end_is_repeated(const struct alert_reports *set, struct wire_time now)

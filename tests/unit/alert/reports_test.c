@@ -425,6 +425,26 @@ static void copy_inhibits_what_a_peers_rule_fired_before_the_start(void **state)
     assert_false(may_inhibit_on_empty_disk((struct report){ .from = API_CLIENT, .starts_s = 20 }));
 }
 
+/* The replica starts at 100 s. The peer's report outlives the incident, which ends for lack of data.
+ * An inhibiting alert from before the start must not mute the next one. */
+static void recurrence_after_the_start_is_not_dated_by_an_old_report(void **state)
+{
+    (void)state;
+    const wall_ms started_at = wire_time_to_ms(at_s(100));
+    restart(local, (struct gap){ .from_s = 100, .until_s = 100 });
+    (void)merge_from_peer(
+        local, at_s(102),
+        RULE_FIRING(.from = PEER_GROUP_SOURCE, .starts_s = 20, .received_s = 101, .ends_s = 341));
+    post(local, RULE_LOST_DATA(.from = 1, .starts_s = 105, .received_s = 110, .ends_s = 110));
+    assert_true(alert_reports_fired_before(alert_in(local)->reports, at_s(110), started_at));
+
+    assert_int_equal(state_of(local, at_s(140)), ALERT_RESOLVED);
+    (void)alert_store_apply(local, at_s(140), alert_in(local),
+                            &(struct alert_event){ .kind = ALERT_FLUSHED, .route = 1 });
+    post(local, RULE_FIRING(.from = 2, .starts_s = 150, .received_s = 150, .ends_s = 390));
+    assert_false(alert_reports_fired_before(alert_in(local)->reports, at_s(150), started_at));
+}
+
 /* A client posts a start in the future by mistake, and then corrects or resolves the alert. The
  * peer must adopt the corrected end in both cases: 4000 s (still firing) and 12 s (resolved). */
 static void correction_supersedes_resent_future_start(void **state)
@@ -3028,6 +3048,7 @@ int main(void)
         TEST(anonymous_resolution_ends_earlier_records_only),
         TEST(alert_inhibits_only_while_latest_record_is_firing),
         TEST(copy_inhibits_what_a_peers_rule_fired_before_the_start),
+        TEST(recurrence_after_the_start_is_not_dated_by_an_old_report),
         TEST(correction_supersedes_resent_future_start),
         TEST(new_firing_supersedes_old_resolution_on_a_clock_that_is_behind),
         TEST(report_from_before_a_gap_inhibits_only_known_incidents),
