@@ -9,7 +9,7 @@ import signal
 
 CRASH_LINE = re.compile(
     r"(?:ERROR|WARNING): \w+Sanitizer: .*"
-    r"|\w+Sanitizer has encountered a fatal error"
+    r"|\b\w+Sanitizer has encountered a fatal error"  # \b avoids quadratic time on long words.
     r"|:\d+:\d+: runtime error: .*"  # From UBSan.
     r"|fatal: (?:assertion failed|out of memory): .*"
     r"|(?:Sender|The metrics) process failed.*"
