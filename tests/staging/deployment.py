@@ -13,7 +13,7 @@ import threading
 import receivers
 import targets
 from audit import Audit
-from harness import TOCSIN, Process, free_port, get_json, scratch, wait_for
+from harness import ROOT, TOCSIN, Process, free_port, get_json, scratch, wait_for
 from incidents import Incidents
 from judge import MEMORY_LIMIT_MIB
 from local_servers import Authority, write
@@ -65,6 +65,7 @@ VALGRIND = [
     "--trace-children=yes",
     "--fair-sched=yes",
     "--vgdb=no",
+    f"--suppressions={ROOT}/tests/staging/valgrind.supp",
     "--error-markers=ValgrindError",
 ]
 
