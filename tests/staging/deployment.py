@@ -99,7 +99,9 @@ class Deployment:
         return random.Random(f"{self.seed} {name}")
 
     def choose_restartable(self, rng):
-        """Returns a random replica, or None. The first is excluded, so that its leaks add up."""
+        """Returns a random replica other than the first, or None if there is no other. The first
+        keeps running, so that a leak grows large enough to be detected.
+        """
         return rng.choice(self.replicas[1:] or [None])
 
     def write(self, name, content):
