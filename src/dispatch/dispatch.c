@@ -231,7 +231,7 @@ static void attach_flushes(struct dispatch *dispatcher, struct notify_out *out)
         if (!group->flush)
             continue;
         dispatch_group_set_state(group, GROUP_FLUSHING);
-        notify_flush_attach(group->flush, group);
+        notify_flush_attach(group->flush, group, dispatcher->inhibitor);
     }
     abandon_detached_flushes(dispatcher, out);
 }

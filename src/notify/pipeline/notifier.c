@@ -712,10 +712,11 @@ bool notify_flush_detach(struct notify_flush *flush)
     return true;
 }
 
-void notify_flush_attach(struct notify_flush *flush, void *owner)
+void notify_flush_attach(struct notify_flush *flush, void *owner, struct inhibitor *inhibitor)
 {
     ASSERT(!flush->owner && flush->state != FLUSH_ABANDONED);
     flush->owner = owner;
+    flush->inhibitor = inhibitor;
 
     /* The new owner may have escalation steps or a fallback that the previous one lacked. */
     notify_report_progress(flush, NOTIFY_PROGRESS_FILTERED);

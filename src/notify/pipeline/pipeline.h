@@ -369,8 +369,8 @@ void notifier_abandon(struct notifier *notifier, struct notify_flush *flush,
  * changes nothing if it has not begun its deliveries, or is additional. */
 bool notify_flush_detach(struct notify_flush *flush);
 
-/* Gives a detached flush a new owner. */
-void notify_flush_attach(struct notify_flush *flush, void *owner);
+/* Gives a detached flush a new owner and a new inhibitor, which it borrows. */
+void notify_flush_attach(struct notify_flush *flush, void *owner, struct inhibitor *inhibitor);
 
 /* Applies a new configuration: updates the metric series and ends the pauses for status 429. */
 void notifier_configure(struct notifier *notifier, const struct notify_receivers *receivers);

@@ -464,16 +464,37 @@ void notify_read_end(const struct notifier *notifier, struct wire_time now,
     };
 }
 
+/* Returns true if an alert passes the muting stages now. It does not if that cannot be decided at
+ * once, because of costly matching or during a reload. */
+static bool passes_muting(struct stage_call *call, struct notify_flush *flush,
+                          struct alert_slot *slot)
+{
+    return flush->inhibitor && is_inhibited(call, flush, slot) == NOT_MUTED &&
+           !silencer_query_is_costly(call->notifier->silencer, slot) &&
+           is_silenced(call, flush, slot) == NOT_MUTED;
+}
+
+/* Replaces the states that the delivery has read with the current ones. An alert that has started
+ * to fire and is muted keeps its state, because the flush has checked only its previous firing. */
 static void read_alerts_again(struct stage_call *call, struct delivery *delivery)
 {
     struct notify_flush *flush = delivery->flush;
-    if (!delivery->read_states)
-        delivery->read_states = arena_alloc(&flush->arena, flush->alerts_count);
+    uint8_t *states = delivery->read_states;
+    if (!states)
+        states = arena_alloc(&flush->arena, flush->alerts_count);
+
     for (size_t i = 0; i < flush->alerts_count; i++) {
-        delivery->read_states[i] = (uint8_t)alert_slot_state(flush->alerts[i].slot, call->wall);
-        if (delivery->read_states[i] == ALERT_RESOLVED)
-            notify_read_end(call->notifier, call->wall, &flush->alerts[i]);
+        struct notify_alert *alert = &flush->alerts[i];
+        const enum alert_state before = read_state(delivery, i);
+        enum alert_state state = alert_slot_state(alert->slot, call->wall);
+        if (state == ALERT_RESOLVED)
+            notify_read_end(call->notifier, call->wall, alert);
+        else if (state == ALERT_FIRING && before != ALERT_FIRING && !alert->muted &&
+                 !passes_muting(call, flush, alert->slot))
+            state = before;
+        states[i] = (uint8_t)state;
     }
+    delivery->read_states = states;
     delivery->read_at = call->wall;
 }
 
@@ -766,6 +787,15 @@ static bool skip_acknowledged_repeat(struct stage_call *call, const struct deliv
     return true;
 }
 
+/* Returns the reason to notify that the delivery has for a log entry, including its mute_action. */
+static enum notify_reason find_news(struct stage_call *call, struct delivery *delivery,
+                                    bool has_entry, const struct nflog_entry *entry)
+{
+    enum notify_reason reason = compare_with_entry(call, delivery, has_entry, entry);
+    notify_mute_action_adopt(delivery, apply_mute_action(call, delivery, entry, &reason));
+    return reason;
+}
+
 /* Refreshes the alerts of the delivery where necessary and returns the reason to notify according
  * to the current log entry, which is stored in *entry. */
 static enum notify_reason decide(struct stage_call *call, struct delivery *delivery,
@@ -777,9 +807,7 @@ static enum notify_reason decide(struct stage_call *call, struct delivery *deliv
     ASSERT(delivery->state != DELIVERY_SENDING);
     bool has_entry = read_entry(call, delivery, entry);
 
-    /* If a peer has notified since the alerts were read, their states may be older than its
-     * notification and would contradict it. Read them again, but only once per entry, because the
-     * peer's clock may be ahead. */
+    /* Each entry counts as new only once, because the peer's clock may be ahead. */
     bool overtaken = has_entry && wire_time_cmp(entry->timestamp, delivery->read_at) > 0 &&
                      wire_time_cmp(entry->timestamp, delivery->refreshed_for) != 0;
     if (overtaken)
@@ -790,16 +818,19 @@ static enum notify_reason decide(struct stage_call *call, struct delivery *deliv
     apply_new_silences(call, delivery);
     apply_new_selection(call, delivery->flush);
     apply_logged_resolutions(call, delivery, entry);
-    const bool is_outdated = overtaken || delivery->needs_refresh;
-    delivery->needs_refresh = false;
-    if (is_outdated)
-        read_alerts_again(call, delivery);
-    if (is_outdated || flush->unmuted_count < delivery->unmuted_count ||
-        any_state_changed(delivery, entry))
+    if (flush->unmuted_count < delivery->unmuted_count || any_state_changed(delivery, entry))
         rebuild_lists(call, delivery, entry);
+    enum notify_reason reason = find_news(call, delivery, has_entry, entry);
 
-    enum notify_reason reason = compare_with_entry(call, delivery, has_entry, entry);
-    notify_mute_action_adopt(delivery, apply_mute_action(call, delivery, entry, &reason));
+    /* The states may be older than a peer's notification and contradict it, so they are read again
+     * before they are sent. A delivery without news must not do that: it lacks the alerts that have
+     * joined the group since, and could report a firing group as resolved. */
+    if (reason != NOTIFY_REASON_NONE && (overtaken || delivery->needs_refresh)) {
+        read_alerts_again(call, delivery);
+        rebuild_lists(call, delivery, entry);
+        reason = find_news(call, delivery, has_entry, entry);
+    }
+    delivery->needs_refresh = false;
 
     /* Keep the entry from expiring if no repeat will replace it in time. Either the retention is
      * too short, or all alerts are stale or muted. Those are not repeated, but their resolution

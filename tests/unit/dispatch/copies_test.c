@@ -793,6 +793,87 @@ static void alert_after_a_repeated_end_gets_group_wait(void **state)
     ASSERT_STR(replica.sent[2].firing_names, "b");
 }
 
+/* ---- Rule 17: a peer's notification ---- */
+
+static const struct receiver_behaviour FAILING_RECEIVER = { .outcome = SEND_RETRY,
+                                                            .response_time = "2ms" };
+
+/* While the receiver is down, b starts and a ends. A peer then delivers the page for a. As in
+ * Alertmanager, both changes wait for the next flush, so the group is never reported as resolved. */
+static void page_of_a_peer_does_not_resolve_a_firing_group(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_wait = "10s", .group_interval = "5m");
+    primary_receiver = FAILING_RECEIVER;
+    FIRE("name=a");
+    run_until("20s");
+    FIRE("name=b");
+    RESOLVE("name=a", .starts_at = "0s");
+    run_until("50s");
+
+    primary_receiver = HEALTHY_RECEIVER;
+    PEER_NOTIFIES(.group_key = "{}:{}", .firing = { "name=a" });
+    run_until("6m");
+
+    EXPECT_NEW_NOTIFICATIONS({ .at = "5m10s", .firing = "b", .resolved = "a" });
+}
+
+enum muting { NOT_MUTED, SILENCED, INHIBITED };
+
+/* The flush at 5m10s has a as resolved and b as firing, and the receiver is down. Alert a fires
+ * again during that outage. */
+static void recur_during_outage(enum muting muting)
+{
+    reset_fixture();
+    CONFIGURE(.group_by = "[severity]", .group_wait = "10s", .group_interval = "5m",
+              .inhibit_rules = "[{source_matchers: [name=c], target_matchers: [name=a]}]",
+              .routes = "[{matchers: [name=c], receiver: blackhole}]");
+    FIRE("name=a");
+    run_until("1m");
+    RESOLVE("name=a", .starts_at = "0s");
+    FIRE("name=b");
+    primary_receiver = FAILING_RECEIVER;
+    run_until("5m20s");
+
+    if (muting == SILENCED)
+        silence_for("name=a", "1h");
+    if (muting == INHIBITED)
+        FIRE("name=c");
+    FIRE("name=a");
+    run_until("5m30s");
+    primary_receiver = HEALTHY_RECEIVER;
+}
+
+static void recurrence_waits_if_a_peer_has_delivered_the_flush(void **state)
+{
+    (void)state;
+    for (enum muting muting = NOT_MUTED; muting <= INHIBITED; muting++) {
+        recur_during_outage(muting);
+
+        PEER_NOTIFIES(.group_key = "{}:{}", .firing = { "name=b" }, .resolved = { "name=a" });
+        run_until("10m");
+
+        EXPECT_NO_NEW_NOTIFICATIONS();
+    }
+}
+
+/* The peer's notification lacks b, so the delivery continues with the current states. */
+static void recurrence_joins_a_delivery_only_if_it_is_not_muted(void **state)
+{
+    (void)state;
+    for (enum muting muting = NOT_MUTED; muting <= INHIBITED; muting++) {
+        recur_during_outage(muting);
+
+        PEER_NOTIFIES(.group_key = "{}:{}", .resolved = { "name=a" });
+        run_until("10m");
+
+        if (muting == NOT_MUTED)
+            EXPECT_NEW_NOTIFICATIONS({ .firing = "a, b" });
+        else
+            EXPECT_NEW_NOTIFICATIONS({ .firing = "b", .resolved = "a" });
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -840,6 +921,9 @@ int main(void)
         TEST(repeated_end_is_sent_and_keeps_the_acknowledgement),
         TEST(repeated_end_voids_the_acknowledgement_once_all_reports_expire),
         TEST(alert_after_a_repeated_end_gets_group_wait),
+        TEST(page_of_a_peer_does_not_resolve_a_firing_group),
+        TEST(recurrence_waits_if_a_peer_has_delivered_the_flush),
+        TEST(recurrence_joins_a_delivery_only_if_it_is_not_muted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

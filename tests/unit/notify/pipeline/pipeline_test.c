@@ -2296,7 +2296,9 @@ static void retry_is_charged_per_alert_examined(void **state)
     enum {
         ALERTS = 40,
         DEDUP_COST = 2 + ALERTS / 4,
-        REBUILD_COST = ALERTS + ALERTS / 4, /* A hold makes the notification outdated. */
+
+        /* After a hold, the alerts are read and compared again, and the notification is rebuilt. */
+        REBUILD_COST = ALERTS + (1 + ALERTS / 4) + ALERTS / 4,
     };
     static const struct {
         struct retry_conditions conditions;
