@@ -508,7 +508,19 @@ static bool on_shared(struct alert_reports **address, struct wire_time now, wall
     return alert_incident_merge(&set->incident, &peer->incident) || changed;
 }
 
-/* Implements rule 15 for times that this replica recorded while its clock was ahead. */
+/* Moves the times that this replica's clock has given the reports back with that clock (rule 15).
+ * Otherwise a resolution would end a later firing, and resolve_timeout would last too long. */
+static void move_reports_back(struct alert_reports *set, wall_ms ahead_since, int64_t step_ms)
+{
+    for (struct alert_report *report = set->v; report < set->v + set->n; report++) {
+        if (wire_time_to_ms(report->updated_at) >= ahead_since)
+            report->updated_at = wire_time_add_ms(report->updated_at, -step_ms);
+        if (report->timeout && !report->resolved)
+            report->ends_at = wire_time_add_ms(report->ends_at, -step_ms);
+    }
+}
+
+/* Corrects the times that are still in the future, such as those from the disk (rule 15). */
 static void correct_clock(struct alert_reports *set, struct wire_time now)
 {
     const wall_ms now_ms = wire_time_to_ms(now);
@@ -672,6 +684,7 @@ static bool apply_event(struct alert_reports **address, struct wire_time now, wa
             max_i64(local->stale_until, stale_end_of(alert_reports_newest(*address)));
         return true;
     case ALERT_CLOCK_SET_BACK:
+        move_reports_back(*address, event->time, event->set_back_ms);
         correct_clock(*address, now);
         return true;
     case ALERT_FLUSHED:

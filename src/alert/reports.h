@@ -183,11 +183,11 @@ enum alert_event_kind {
     ALERT_RESTORED, /* `other` was read from the disk. */
 
     /* Observations of this replica. */
-    ALERT_UNRENEWED, /* Once it has expired, it is stale until `time`. */
-    ALERT_WITHDRAWN, /* The same, and the firing reports stop counting. */
-    ALERT_PENDING,   /* Its rule is pending or has failed, and reports again by `time`. */
-    ALERT_ORPHANED,  /* See alert_local.is_orphan. */
-    ALERT_CLOCK_SET_BACK,
+    ALERT_UNRENEWED,      /* Once it has expired, it is stale until `time`. */
+    ALERT_WITHDRAWN,      /* The same, and the firing reports stop counting. */
+    ALERT_PENDING,        /* Its rule is pending or has failed, and reports again by `time`. */
+    ALERT_ORPHANED,       /* See alert_local.is_orphan. */
+    ALERT_CLOCK_SET_BACK, /* The clock was ahead by `set_back_ms` from `time` on. */
 
     /* Findings of a flush of `route`, which are shared with the peers. */
     ALERT_FLUSHED,        /* The flush has read the state of the alert. */
@@ -203,6 +203,7 @@ struct alert_event {
     const struct alert_report *report;
     const struct alert_reports *other;
     wall_ms time;
+    int64_t set_back_ms;
     uint64_t route;
     uint32_t step;
 };

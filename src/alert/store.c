@@ -1134,14 +1134,21 @@ void alert_store_sharing_ended(struct alert_store *store, struct wire_time now,
     }
 }
 
-void alert_store_clock_set_back(struct alert_store *store, struct wire_time now)
+void alert_store_clock_set_back(struct alert_store *store, struct wire_time now, int64_t step_ms)
 {
+    /* A jump ahead is recorded like a suspension. If the step does not undo one, the clock was
+     * wrong for all reports. */
+    const int64_t jump_ms = store->resumed_at - store->suspended_at;
+    const bool undoes_jump = step_ms <= jump_ms + ALERT_CLOCK_TOLERANCE_MS;
+    const struct alert_event event = { .kind = ALERT_CLOCK_SET_BACK,
+                                       .time = undoes_jump ? store->resumed_at : 0,
+                                       .set_back_ms = step_ms };
+
     const wall_ms now_ms = wire_time_to_ms(now);
     store->started_at = min_i64(store->started_at, now_ms);
     store->sharing_ended_at = min_i64(store->sharing_ended_at, now_ms);
     store->resumed_at = 0;
 
-    const struct alert_event event = { .kind = ALERT_CLOCK_SET_BACK };
     struct alert_slot *slot;
     for (uint32_t i = 0; (slot = alert_store_next(store, &i)) != NULL;)
         alert_store_apply(store, now, slot, &event);

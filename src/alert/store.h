@@ -209,8 +209,8 @@ enum alert_sharing_end { ALERT_PEER_LOST, ALERT_PEER_DIFFERS };
 void alert_store_sharing_ended(struct alert_store *store, struct wire_time now,
                                enum alert_sharing_end why);
 
-/* Corrects the stored times after the wall clock has moved backwards. */
-void alert_store_clock_set_back(struct alert_store *store, struct wire_time now);
+/* Corrects the stored times after the wall clock has been set back to `now` by step_ms. */
+void alert_store_clock_set_back(struct alert_store *store, struct wire_time now, int64_t step_ms);
 
 /* Sets how far the slowest clock of a peer is behind the local one, in milliseconds, or 0 if none
  * is. It is unknown which of the two is wrong. This call takes constant time. */

@@ -174,9 +174,10 @@ static void check_clocks(struct replica *replica)
     const wall_ms previous_step = replica->startup.stepped_wall;
     const struct startup_clocks clocks = startup_observe_clocks(
         &replica->startup, replica->now.mono, wire_time_to_ms(replica->now.wall));
-    if (clocks.set_back) {
+    if (clocks.set_back_ms > 0) {
         silence_store_clock_set_back(alert_engine_silences(replica->engine), replica->now.wall);
-        alert_store_clock_set_back(alert_engine_alerts(replica->engine), replica->now.wall);
+        alert_store_clock_set_back(alert_engine_alerts(replica->engine), replica->now.wall,
+                                   clocks.set_back_ms);
     }
     if (clocks.suspended)
         replica_advance_startup(replica, (struct startup_event){ .kind = STARTUP_ON_SUSPENDED,

@@ -29,7 +29,7 @@ struct startup_clocks startup_observe_clocks(struct startup *startup, mono_ms no
     return (struct startup_clocks){
         .suspended = elapsed_ms - startup->tick_ms > STARTUP_SUSPENSION_MS ||
                      wall_elapsed_ms - elapsed_ms > STARTUP_SUSPENSION_MS,
-        .set_back = wall_elapsed_ms < 0,
+        .set_back_ms = wall_elapsed_ms < 0 ? elapsed_ms - wall_elapsed_ms : 0,
     };
 }
 

@@ -73,7 +73,7 @@ void startup_init(struct startup *startup, mono_ms now, wall_ms wall);
 /* What the clocks have done since the previous step. */
 struct startup_clocks {
     bool suspended;
-    bool set_back; /* The wall clock has moved backwards. */
+    int64_t set_back_ms; /* The size of the step if the wall clock has moved backwards, or 0. */
 };
 
 /* Records the clocks of a step. It must be called before the step does anything else. */

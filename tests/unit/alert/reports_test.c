@@ -258,6 +258,12 @@ static void suspend(struct alert_store *store, struct gap gap)
     alert_store_resumed(store, at_s(gap.from_s), at_s(gap.until_s));
 }
 
+/* Sets the clock of the local replica back from one time to another. */
+static void set_clock_back(int64_t from_s, int64_t to_s)
+{
+    alert_store_clock_set_back(local, at_s(to_s), (from_s - to_s) * 1000);
+}
+
 static void collect_garbage(struct alert_store *store, struct wire_time now)
 {
     uint32_t cursor = 0;
@@ -802,7 +808,7 @@ static void rule_resolution_stays_when_the_clock_is_set_back(void **state)
     post(local, RULE_RESOLUTION(.received_s = 600, .ends_s = 600));
     assert_int_equal(state_of(local, at_s(600)), ALERT_RESOLVED);
 
-    alert_store_clock_set_back(local, at_s(100));
+    set_clock_back(600, 100);
     assert_int_equal(state_of(local, at_s(100)), ALERT_RESOLVED);
 }
 
@@ -1856,13 +1862,14 @@ static void findings_from_the_future_are_shared_only_once_corrected(void **state
     (void)state;
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 240));
     record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
+    suspend(local, (struct gap){ .from_s = 20, .until_s = 900 });
     record_flush_event(local, ALERT_END_OWED, at_s(900));
 
     share_with(peer, at_s(20));
 
     assert_null(alert_in(peer));
 
-    alert_store_clock_set_back(local, at_s(20));
+    set_clock_back(900, 20);
     share_with(peer, at_s(20));
 
     assert_non_null(alert_in(peer));
@@ -1877,12 +1884,70 @@ static void tombstone_is_corrected_when_the_clock_is_set_back(void **state)
     (void)state;
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 900, .ends_s = 900));
     collect_garbage(local, at_s(900));
-    alert_store_clock_set_back(local, at_s(20));
+    set_clock_back(900, 20);
     start_firing(peer, PROMETHEUS_A, at_s(30));
 
     share_with(local, at_s(30));
 
     assert_non_null(alert_in(local));
+}
+
+/* Clocks may differ by five seconds, so the times of a stored report may be that far in the future.
+ * Beyond that, its age is unknown. It is dated five minutes back, so that it supersedes nothing. */
+static void stored_report_from_the_future_is_dated_back(void **state)
+{
+    (void)state;
+    const struct alert_spec report = FIRING(.from = PROMETHEUS_A, .received_s = 105, .ends_s = 345);
+
+    load_from_disk(local, at_s(100), report);
+    load_from_disk(peer, at_s(99), report);
+
+    assert_time_equal(alert_in(local)->updated_at, at_s(105));
+    assert_time_equal(alert_in(peer)->updated_at, at_s(99 - 300));
+}
+
+/* The clock jumps ahead by 20 s, and a client resolves the alert at the true time of 10 s. It fires
+ * the alert again on the peer at 12 s. The clock is corrected only at 31 s. */
+static void resolution_dated_by_a_fast_clock_does_not_end_a_later_firing(void **state)
+{
+    (void)state;
+    suspend(local, (struct gap){ .from_s = 2, .until_s = 22 });
+    post(local, RESOLUTION(.from = API_CLIENT, .received_s = 30, .ends_s = 10));
+    start_firing(peer, API_CLIENT, at_s(12));
+
+    set_clock_back(51, 31);
+    share_with(peer, at_s(31));
+
+    assert_int_equal(state_of(peer, at_s(31)), ALERT_FIRING);
+}
+
+/* An alert without an end time expires after resolve_timeout, which is 300 s here. */
+static void resolve_timeout_does_not_grow_when_the_clock_is_set_back(void **state)
+{
+    (void)state;
+    struct alert_spec report = FIRING(.from = API_CLIENT, .received_s = 600, .ends_s = 900);
+    report.timeout = true;
+    post(local, report);
+
+    set_clock_back(700, 100);
+
+    assert_int_equal(state_of(local, at_s(299)), ALERT_FIRING);
+    assert_int_equal(state_of(local, at_s(300)), ALERT_RESOLVED);
+}
+
+/* The process was really suspended between a resolution and the next firing. A larger step of the
+ * clock must not reverse their order. */
+static void reports_keep_their_order_when_the_clock_is_set_back(void **state)
+{
+    (void)state;
+    post(local, RESOLUTION(.from = API_CLIENT, .received_s = 90, .ends_s = 90));
+    suspend(local, (struct gap){ .from_s = 95, .until_s = 100 });
+    merge_from_peer(local, at_s(105),
+                    FIRING(.from = PROMETHEUS_A, .received_s = 105, .ends_s = 345));
+
+    set_clock_back(200, 140);
+
+    assert_int_equal(state_of(local, at_s(140)), ALERT_FIRING);
 }
 
 /* Both requests waited in the socket while the process was frozen, and their ends have passed. The
@@ -2746,13 +2811,14 @@ static void recovery_on_one_replica_ends_the_holds_of_all(void **state)
 
 /* A hold is the grace period in which a rule without data delays the resolved notification. This
  * one would otherwise last until the corrected clock reaches 5300 s. */
-static void hold_from_a_clock_that_was_ahead_is_discarded(void **state)
+static void hold_moves_back_with_the_clock(void **state)
 {
     (void)state;
     post(local, RULE_LOST_DATA(.received_s = 5000, .ends_s = 5000, .grace_s = 300));
-    alert_store_clock_set_back(local, at_s(10));
+    set_clock_back(5000, 10);
 
-    assert_int_equal(state_of(local, at_s(10)), ALERT_RESOLVED);
+    assert_int_equal(state_of(local, at_s(309)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(310)), ALERT_RESOLVED);
 }
 
 /* A rule whose series have vanished holds back the resolution for 300 s. An API client can resolve
@@ -2818,25 +2884,6 @@ static void peer_report_may_be_ten_seconds_ahead(void **state)
     assert_int_equal(merge_from_peer(local, at_s(0), report), ALERT_NEW);
 }
 
-/* Clocks may differ by five seconds, so the times of a report and of the start of an escalation may
- * be that far in the future. */
-static void clock_set_back_by_five_seconds_changes_no_report(void **state)
-{
-    (void)state;
-    post(local, FIRING(.from = PROMETHEUS_A, .received_s = 105, .ends_s = 345));
-    record_flush_event(local, ALERT_STEPS_STARTED, at_s(105));
-
-    alert_store_clock_set_back(local, at_s(100));
-    assert_time_equal(alert_in(local)->updated_at, at_s(105));
-    assert_int_equal(route_state(local)->steps.began_at, wire_time_to_ms(at_s(105)));
-    assert_int_equal(alert_in(local)->reports->content_at, wire_time_to_ms(at_s(100)));
-
-    /* Beyond that, the report is dated five minutes back, so that it supersedes nothing. */
-    alert_store_clock_set_back(local, at_s(99));
-    assert_time_equal(alert_in(local)->updated_at, at_s(99 - 300));
-    assert_int_equal(route_state(local)->steps.began_at, wire_time_to_ms(at_s(99)));
-}
-
 /* A gap is a time in which reports may have been missed: a restart or the loss of a peer. Both are
  * recorded at 900 s by a wrong clock, and must not make later reports look older than the gap. */
 static void gaps_move_back_with_the_clock(void **state)
@@ -2845,7 +2892,7 @@ static void gaps_move_back_with_the_clock(void **state)
     restart(local, (struct gap){ .from_s = 800, .until_s = 900 });
     alert_store_sharing_ended(local, at_s(900), ALERT_PEER_LOST);
 
-    alert_store_clock_set_back(local, at_s(10));
+    set_clock_back(900, 10);
 
     /* A report from before a gap would not inhibit a new alert. */
     merge_from_peer(local, at_s(10), FIRING(.from = PROMETHEUS_A, .received_s = 10, .ends_s = 250));
@@ -3128,6 +3175,10 @@ int main(void)
         TEST(report_restored_from_the_future_is_not_new_input),
         TEST(findings_from_the_future_are_shared_only_once_corrected),
         TEST(tombstone_is_corrected_when_the_clock_is_set_back),
+        TEST(stored_report_from_the_future_is_dated_back),
+        TEST(resolution_dated_by_a_fast_clock_does_not_end_a_later_firing),
+        TEST(resolve_timeout_does_not_grow_when_the_clock_is_set_back),
+        TEST(reports_keep_their_order_when_the_clock_is_set_back),
         TEST(renewal_that_expired_during_a_suspension_is_no_end),
         TEST(restored_alert_inhibits_a_target_that_only_a_peer_has),
         TEST(lost_peer_does_not_affect_own_reports),
@@ -3174,13 +3225,12 @@ int main(void)
         TEST(alert_without_data_is_stale_until_the_last_grace_ends),
         TEST(end_without_data_or_grace_is_resolved_and_keeps_its_cause),
         TEST(recovery_on_one_replica_ends_the_holds_of_all),
-        TEST(hold_from_a_clock_that_was_ahead_is_discarded),
+        TEST(hold_moves_back_with_the_clock),
         TEST(client_resolution_ends_a_hold),
         TEST(recovery_of_an_earlier_firing_does_not_end_a_hold),
         TEST(firing_report_cannot_be_marked_as_without_data),
         TEST(recovery_at_the_start_of_a_firing_does_not_end_its_hold),
         TEST(peer_report_may_be_ten_seconds_ahead),
-        TEST(clock_set_back_by_five_seconds_changes_no_report),
         TEST(gaps_move_back_with_the_clock),
         TEST(report_at_the_instant_of_a_restart_is_new_input),
         TEST(notification_at_the_instant_of_a_report_does_not_end_it),

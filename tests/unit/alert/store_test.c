@@ -929,7 +929,7 @@ static void tombstone_memory_is_released_when_the_alert_returns(void **state)
     assert_in_range(recount_used_bytes(),
                     sizeof(struct alert_reports) + sizeof(struct alert_report), alert_bytes / 2);
     /* A clock correction counts each tombstone again, which must not leak any bytes. */
-    alert_store_clock_set_back(store, at_s(15));
+    alert_store_clock_set_back(store, at_s(15), /*step_ms=*/5000);
 
     post(ALERT(.received_s = 30, .ends_s = 240));
 

@@ -140,14 +140,15 @@ static void late_step_or_clock_jump_is_a_suspension(void **state)
     (void)state;
     static const struct {
         int64_t mono_elapsed_ms, wall_elapsed_ms;
-        bool suspended, set_back;
+        bool suspended;
+        int64_t set_back_ms;
     } cases[] = {
         { .mono_elapsed_ms = 1250, .wall_elapsed_ms = 1250 },
         { .mono_elapsed_ms = 1251, .wall_elapsed_ms = 1251, .suspended = true },
         { .mono_elapsed_ms = 100, .wall_elapsed_ms = 1100 },
         { .mono_elapsed_ms = 100, .wall_elapsed_ms = 1101, .suspended = true },
         { .mono_elapsed_ms = 100, .wall_elapsed_ms = 0 },
-        { .mono_elapsed_ms = 100, .wall_elapsed_ms = -5000, .set_back = true },
+        { .mono_elapsed_ms = 100, .wall_elapsed_ms = -5000, .set_back_ms = 5100 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         start_sequence();
@@ -157,7 +158,7 @@ static void late_step_or_clock_jump_is_a_suspension(void **state)
             startup_observe_clocks(&startup, now, WALL_START_MS + cases[i].wall_elapsed_ms);
 
         assert_int_equal(clocks.suspended, cases[i].suspended);
-        assert_int_equal(clocks.set_back, cases[i].set_back);
+        assert_int_equal(clocks.set_back_ms, cases[i].set_back_ms);
         assert_int_equal(startup_deadline(&startup).ms, now.ms + 250);
     }
 }
