@@ -57,10 +57,10 @@ FAULTS = [
         "firing->stands",
     ),
     (
-        "state: a repeated end closes the incident",
+        "state: no sender can refute an end",
         "alert/reports.c",
-        "&& !alert_reports_end_is_repeated(set, now)",
-        "",
+        "alert_source_is_one_firing(report->source) &&",
+        "false &&",
     ),
     (
         "copies: an expired copy is resolved at once",

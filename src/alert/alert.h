@@ -123,6 +123,12 @@ int alert_compare(const struct alert *a, const struct alert *b);
  * All other IDs are odd. */
 enum { ALERT_SOURCE_CLIENTS = 0, ALERT_SOURCE_UNDATED = 2 };
 
+/* Returns true if a source is one firing of a Prometheus server or of a rule. */
+static inline bool alert_source_is_one_firing(uint64_t source)
+{
+    return source != ALERT_SOURCE_CLIENTS && source != ALERT_SOURCE_UNDATED;
+}
+
 /* Returns the source ID of a firing in a rule group, or of the built-in alerts, of a process. */
 uint64_t alert_source_of_group(uint64_t process_id, uint64_t group, struct wire_time starts_at);
 

@@ -53,11 +53,6 @@ bool alert_incident_set_route(struct alert_incident *incident, uint64_t id,
         return true;
     }
 
-    /* Steps that this replica did not know of cannot belong to an incident that it has closed. */
-    if (route.steps.closed_at < incident->period.closed_at) {
-        route.steps.closed_at = incident->period.closed_at;
-        route.postponed_step = 0;
-    }
     incident->routes =
         mem_realloc_array(incident->routes, incident->routes_count + 1, sizeof route);
     incident->routes[incident->routes_count++] = route;

@@ -48,8 +48,9 @@ struct alert_route {
      * before this time was about the previous incident. */
     wall_ms reopened_at;
 
-    /* Escalation steps count from the beginning of this period. If it was closed to postpone a
-     * step, postponed_step is the number of that step, and otherwise 0. */
+    /* Escalation steps count from the beginning of this period. It is closed to postpone a step,
+     * whose number is postponed_step. If that is 0, closed_at is the end of an earlier incident.
+     * Read both through alert_reports_route(), which applies the end of the current one. */
     struct alert_period steps;
     uint32_t postponed_step;
 };
@@ -63,8 +64,8 @@ struct alert_incident {
 /* Frees the routes. */
 void alert_incident_deinit(struct alert_incident *incident);
 
-/* Returns the state of a route, which is all zero if it has none. The result is valid until the
- * incident changes. */
+/* Returns the stored state of a route, which is all zero if it has none. The result is valid until
+ * the incident changes. */
 const struct alert_route *alert_incident_route(const struct alert_incident *incident, uint64_t id);
 
 /* Stores the state of a route. Returns true if it differs from the previous one. */

@@ -244,22 +244,37 @@ bool alert_reports_fired_before(const struct alert_reports *set, struct wire_tim
     return false;
 }
 
-bool alert_reports_end_is_repeated(const struct alert_reports *set, struct wire_time now)
+/* Returns the start of the earliest firing that refutes the last end of the incident, or 0. A
+ * Prometheus or a rule has renewed it since that end, and still reports it (rule 12). Other clients
+ * may reuse a start time, and a sender that has died renews nothing. */
+static wall_ms refuting_start(const struct alert_reports *set, struct wire_time now)
 {
-    wall_ms last_end = 0;
+    const wall_ms closed_at = set->incident.period.closed_at;
+    wall_ms first = 0;
     for (const struct alert_report *report = set->v; report < set->v + set->n; report++)
-        if (report->resolved)
-            last_end = max_i64(last_end, wire_time_to_ms(report->ends_at));
+        if (alert_source_is_one_firing(report->source) && is_unexpired(report, now) &&
+            report->starts_at < closed_at && wire_time_to_ms(report->updated_at) > closed_at)
+            first = first ? min_i64(first, report->starts_at) : report->starts_at;
+    return first;
+}
 
-    for (const struct alert_report *report = set->v; report < set->v + set->n; report++) {
-        if (report->resolved || wire_time_to_ms(report->updated_at) <= last_end)
-            continue;
-        const struct alert_report *resolution = resolution_of(set, report);
-        if (resolution && resolution->source != ALERT_SOURCE_CLIENTS &&
-            wire_time_cmp(expiry_of(report, resolution), now) > 0)
-            return true;
-    }
-    return false;
+struct alert_period alert_reports_ack_period(const struct alert_reports *set, struct wire_time now)
+{
+    const wall_ms began_at = refuting_start(set, now);
+    return began_at ? (struct alert_period){ .began_at = began_at } : set->incident.period;
+}
+
+struct alert_route alert_reports_route(const struct alert_reports *set, struct wire_time now,
+                                       uint64_t id)
+{
+    struct alert_route route = *alert_incident_route(&set->incident, id);
+    const wall_ms refuted_from = refuting_start(set, now);
+    const wall_ms valid_from = refuted_from ? refuted_from : set->incident.period.closed_at + 1;
+    if (route.steps.began_at < valid_from)
+        route.steps.began_at = 0;
+    if (route.steps.closed_at < valid_from)
+        route.postponed_step = 0;
+    return route;
 }
 
 uint64_t alert_hash_mix(uint64_t hash, uint64_t value)
@@ -564,31 +579,25 @@ static void on_restored(struct alert_reports **address, struct wire_time now,
 /* ---- Findings of flushes ---- */
 
 /* Returns the time of the end that a flush has read at read_at. It is dated after everything that
- * it ends, because a sender can repeat the resolution of an earlier firing. */
-static wall_ms date_end(const struct alert_reports *set, wall_ms read_at,
-                        const struct alert_route *route)
+ * it ends, because a sender can repeat the resolution of an earlier firing, and a peer can have
+ * started or postponed steps just after the end. */
+static wall_ms date_end(const struct alert_reports *set, wall_ms read_at)
 {
     const struct alert_status status = alert_reports_status(set, wire_time_from_ms(read_at));
-    wall_ms ends_at = max_i64(wire_time_to_ms(status.ends_at), route->resolution.ends_at + 1);
+    wall_ms ends_at = max_i64(wire_time_to_ms(status.ends_at), set->incident.period.began_at);
     for (size_t i = 0; i < set->n; i++)
         ends_at = max_i64(ends_at, set->v[i].starts_at + 1);
-    ends_at = max_i64(ends_at, max_i64(set->incident.period.began_at, route->steps.began_at));
-    return min_i64(max_i64(ends_at, route->steps.closed_at), read_at);
+    for (size_t i = 0; i < set->incident.routes_count; i++) {
+        const struct alert_period steps = set->incident.routes[i].steps;
+        ends_at = max_i64(ends_at, max_i64(steps.began_at, steps.closed_at));
+    }
+    return min_i64(ends_at, read_at);
 }
 
-/* Ends the acknowledgements and the steps of the route (rule 12). */
-static void close_incident(struct alert_reports *set, struct alert_route *route, wall_ms ends_at)
+/* Ends the incident, and with it the acknowledgements and the steps of all routes (rule 12). */
+static void close_incident(struct alert_reports *set, wall_ms ends_at)
 {
-    struct alert_period *period = &set->incident.period;
-    if (alert_period_is_open(*period) && period->began_at <= ends_at)
-        period->closed_at = ends_at;
-
-    const bool has_steps = alert_period_is_open(route->steps) || route->postponed_step;
-    if (has_steps && (route->steps.began_at <= ends_at || route->postponed_step)) {
-        route->steps.closed_at =
-            max_i64(max_i64(ends_at, route->steps.began_at), route->steps.closed_at);
-        route->postponed_step = 0;
-    }
+    set->incident.period.closed_at = max_i64(set->incident.period.closed_at, ends_at);
 }
 
 /* Begins a new incident for an alert that fires after an undelivered resolution (rule 10). */
@@ -603,15 +612,9 @@ static void reopen(struct alert_reports *set, struct wire_time now, struct alert
     if (set->local.fired_at > ends_at)
         starts_at = min_i64(starts_at, set->local.fired_at);
 
-    close_incident(set, route, ends_at);
+    close_incident(set, ends_at);
     route->reopened_at = max_i64(route->reopened_at, min_i64(starts_at, wire_time_to_ms(now)));
     route->resolution.state = ALERT_RESOLUTION_SETTLED;
-}
-
-/* Returns true if the end of an alert also ends its incident (rules 6 and 12). */
-static bool ends_incident(const struct alert_reports *set, struct wire_time now)
-{
-    return !set->local.is_orphan && !alert_reports_end_is_repeated(set, now);
 }
 
 static void on_flushed(struct alert_reports *set, struct wire_time now, struct alert_route *route)
@@ -619,8 +622,8 @@ static void on_flushed(struct alert_reports *set, struct wire_time now, struct a
     const enum alert_state state = alert_reports_state(set, now);
     if (state == ALERT_FIRING && route->resolution.state == ALERT_RESOLUTION_OWED)
         reopen(set, now, route);
-    else if (state == ALERT_RESOLVED && ends_incident(set, now))
-        close_incident(set, route, date_end(set, wire_time_to_ms(now), route));
+    else if (state == ALERT_RESOLVED && !set->local.is_orphan) /* Rule 6 */
+        close_incident(set, date_end(set, wire_time_to_ms(now)));
 }
 
 static bool on_finding(struct alert_reports *set, struct wire_time now,
@@ -628,20 +631,27 @@ static bool on_finding(struct alert_reports *set, struct wire_time now,
 {
     const wall_ms now_ms = wire_time_to_ms(now), closed_before = set->incident.period.closed_at;
     struct alert_route route = *alert_incident_route(&set->incident, event->route);
+    const struct alert_route current = alert_reports_route(set, now, event->route);
     const bool is_owed = route.resolution.state == ALERT_RESOLUTION_OWED;
 
     if (event->kind == ALERT_FLUSHED) {
         on_flushed(set, now, &route);
     } else if (event->kind == ALERT_END_OWED) {
+        /* It must supersede the previous resolution in a merge. */
         if (!is_owed)
-            route.resolution.ends_at = date_end(set, event->time, &route);
+            route.resolution.ends_at = max_i64(date_end(set, event->time),
+                                               min_i64(route.resolution.ends_at + 1, event->time));
         route.resolution.state = ALERT_RESOLUTION_OWED;
-        close_incident(set, &route, route.resolution.ends_at);
+        close_incident(set, route.resolution.ends_at);
     } else if (event->kind == ALERT_END_DELIVERED && is_owed) {
         route.resolution.state = ALERT_RESOLUTION_SETTLED;
-    } else if (event->kind == ALERT_STEPS_STARTED && !alert_period_is_open(route.steps)) {
+    } else if (event->kind == ALERT_STEPS_STARTED && !alert_period_is_open(current.steps)) {
+        /* New steps record the end that they follow, so that they replace older ones in a merge. */
+        if (!current.postponed_step)
+            route.steps.closed_at = max_i64(route.steps.closed_at, closed_before);
         route.steps.began_at = max_i64(now_ms, max_i64(route.steps.closed_at, closed_before) + 1);
-    } else if (event->kind == ALERT_STEP_POSTPONED && alert_period_is_open(route.steps)) {
+        route.postponed_step = current.postponed_step;
+    } else if (event->kind == ALERT_STEP_POSTPONED && alert_period_is_open(current.steps)) {
         route.steps.closed_at = max_i64(event->time, route.steps.began_at);
         route.postponed_step = event->step;
     }

@@ -151,9 +151,13 @@ wall_ms alert_reports_firing_since(const struct alert_reports *set, struct wire_
 bool alert_reports_fired_before(const struct alert_reports *set, struct wire_time now,
                                 wall_ms time);
 
-/* Returns true if an alert that does not fire has a repeated end, which leaves its incident open
- * (rule 12). */
-bool alert_reports_end_is_repeated(const struct alert_reports *set, struct wire_time now);
+/* Returns the period with which acknowledgements are compared (rule 12). That is the period of the
+ * incident, or the whole firing of a sender that refutes its last end. */
+struct alert_period alert_reports_ack_period(const struct alert_reports *set, struct wire_time now);
+
+/* Returns the state of a route, without the steps of an incident that has ended (rule 12). */
+struct alert_route alert_reports_route(const struct alert_reports *set, struct wire_time now,
+                                       uint64_t id);
 
 /* Returns a hash of what affects the status at `now`, except for the times that every re-send
  * changes. It is 0 if the alert was resolved more than ALERT_RECENT_MS ago. The hash is part of the

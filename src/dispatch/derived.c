@@ -24,28 +24,28 @@
  * that the end of that condition is noticed without waiting for group_interval. */
 static const int64_t RECHECK_MS = 10000;
 
-static const struct alert_route *state_of(const struct group *group, const struct alert_slot *slot)
+static struct alert_route state_of(const struct dispatch *dispatcher, const struct group *group,
+                                   const struct alert_slot *slot)
 {
-    return alert_incident_route(&slot->reports->incident, group->route->state_id);
+    return alert_reports_route(slot->reports, dispatcher->wall, group->route->state_id);
 }
 
 static bool is_acknowledged(struct dispatch *dispatcher, const struct alert_slot *slot)
 {
-    return ack_index_find(silencer_acks(dispatcher->silencer), slot->fp,
-                          slot->reports->incident.period, dispatcher->wall) != NULL;
+    return ack_index_find_slot(silencer_acks(dispatcher->silencer), slot, dispatcher->wall) != NULL;
 }
 
 /* Returns when an alert reaches the step of a route, or 0 if its timer is not running. After a
  * postponement, the timer continues from the last step that was reached. */
-static wall_ms step_due_at(const struct route *route, const struct alert_route *state)
+static wall_ms step_due_at(const struct route *route, struct alert_route state)
 {
-    if (route->step < state->postponed_step)
-        return state->steps.closed_at;
-    if (!alert_period_is_open(state->steps))
+    if (route->step < state.postponed_step)
+        return state.steps.closed_at;
+    if (!alert_period_is_open(state.steps))
         return 0;
     const int64_t reached_ms =
-        state->postponed_step > 1 ? route->steps_after_ms[state->postponed_step - 2] : 0;
-    return state->steps.began_at + route->step_after_ms - reached_ms;
+        state.postponed_step > 1 ? route->steps_after_ms[state.postponed_step - 2] : 0;
+    return state.steps.began_at + route->step_after_ms - reached_ms;
 }
 
 /* Returns from when the group notifies an alert, disregarding acknowledgements, or 0 if it is not
@@ -58,7 +58,7 @@ static wall_ms due_at(const struct dispatch *dispatcher, const struct group *gro
         (route->kind == ROUTE_FALLBACK && !group->failing_since))
         return 0;
 
-    const wall_ms step = route->step ? step_due_at(route, state_of(group, slot)) : 0;
+    const wall_ms step = route->step ? step_due_at(route, state_of(dispatcher, group, slot)) : 0;
     if (route->step && step == 0)
         return 0;
     return route->kind == ROUTE_FALLBACK
@@ -113,7 +113,8 @@ static void start_timers(struct dispatch *dispatcher, const struct group *group)
     for (size_t i = 0; i < n; i++) {
         struct alert_slot *slot = alerts[i].slot;
         if (alerts[i].muted || alert_slot_state(slot, dispatcher->wall) != ALERT_FIRING ||
-            (state_of(group, slot)->postponed_step && is_acknowledged(dispatcher, slot)) ||
+            (state_of(dispatcher, group, slot).postponed_step &&
+             is_acknowledged(dispatcher, slot)) ||
             !dispatch_group_report(dispatcher, group, slot,
                                    (struct alert_event){ .kind = ALERT_STEPS_STARTED }))
             continue;
@@ -148,7 +149,8 @@ static void postpone_step(struct dispatch *dispatcher, const struct group *group
         const bool is_held_back =
             group->muted_by_count || (alerts[i].muted && (slot->mark == ALERT_SUPPRESSED ||
                                                           is_acknowledged(dispatcher, slot)));
-        if (is_held_back && has_fallen_due && event.step >= state_of(group, slot)->postponed_step &&
+        if (is_held_back && has_fallen_due &&
+            event.step >= state_of(dispatcher, group, slot).postponed_step &&
             !notify_flush_was_notified(flush, slot))
             dispatch_group_report(dispatcher, group, slot, event);
     }
@@ -185,9 +187,9 @@ void dispatch_derived_flush_started(struct dispatch *dispatcher, struct group *g
     wall_ms next = 0;
     for (size_t i = 0; i < n; i++) {
         /* A step that was notified before this run of the steps is notified again. */
-        const struct alert_route *state = state_of(group, alerts[i].slot);
-        if (group->route->step && state->steps.closed_at && !state->postponed_step)
-            alerts[i].reopened_at = min_i64(state->steps.began_at, alerts[i].slot->began_at);
+        const struct alert_route state = state_of(dispatcher, group, alerts[i].slot);
+        if (group->route->step && state.steps.closed_at && !state.postponed_step)
+            alerts[i].reopened_at = min_i64(state.steps.began_at, alerts[i].slot->began_at);
 
         const wall_ms due = due_at(dispatcher, group, alerts[i].slot);
         if (has_passed(dispatcher, due)) {

@@ -926,8 +926,7 @@ static void collect_extension_gauges(struct dispatch *dispatcher, struct wire_ti
         const enum alert_state state = alert_slot_state(slot, now);
         if (state == ALERT_STALE)
             stale++;
-        if (state != ALERT_RESOLVED &&
-            ack_index_find(acks, slot->fp, slot->reports->incident.period, now))
+        if (state != ALERT_RESOLVED && ack_index_find_slot(acks, slot, now))
             acknowledged++;
     }
     gauge_set(&dispatcher->stats.stale, (double)stale);

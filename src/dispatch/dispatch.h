@@ -290,8 +290,8 @@ bool dispatch_snapshot_timers(const struct dispatch *dispatcher, mono_ms now, st
 struct dispatch_alert_row {
     const struct alert *alert; /* Retained. Its times may be stale; use the two below. */
     struct wire_time ends_at, updated_at;
-    struct alert_period incident;
-    wall_ms stale_until;   /* See struct alert_slot. */
+    struct alert_period ack_period; /* See alert_reports_ack_period(). */
+    wall_ms began_at, stale_until;  /* See struct alert_slot. */
     wall_ms no_data_since; /* Set only if it is stale. See alert_reports_no_data_since(). */
     fingerprint inhibited_by;
     const struct str *silenced_by;  /* Silence IDs, in order. */

@@ -727,7 +727,7 @@ static void report_owed_ends(struct dispatch *dispatcher, const struct group *gr
     size_t n;
     const struct notify_alert *alerts = notify_flush_alerts(flush, &n);
     for (size_t i = 0; group->route->kind == ROUTE_CONFIGURED && i < n; i++) {
-        if (alerts[i].end.is_repeated || alerts[i].end.kind == ALERT_END_FORGOTTEN)
+        if (alerts[i].end.kind == ALERT_END_FORGOTTEN)
             continue;
         const bool was_resolved = alerts[i].state == ALERT_RESOLVED;
         const bool has_ended = alert_slot_state(alerts[i].slot, dispatcher->wall) != ALERT_FIRING;
@@ -852,8 +852,7 @@ static bool was_updated(const struct notify_alert *alert)
            slot->reports->local.fired_at > wire_time_to_ms(alert->updated_at);
 }
 
-/* Removes the resolved alerts of a finished flush that were not updated during it. One with a
- * repeated end stays until a flush ends its incident. */
+/* Removes the resolved alerts of a finished flush that were not updated during it. */
 static void remove_resolved_members(struct dispatch *dispatcher, struct group *group,
                                     const struct notify_flush *flush)
 {
@@ -866,7 +865,7 @@ static void remove_resolved_members(struct dispatch *dispatcher, struct group *g
             alert_slot_state(slot, dispatcher->wall) == ALERT_FIRING ||
             !is_member(dispatcher, group, slot))
             continue;
-        if (alert->state == ALERT_STALE || (is_configured && alert->end.is_repeated)) {
+        if (alert->state == ALERT_STALE) {
             kept_only_by_tocsin++;
             continue;
         }

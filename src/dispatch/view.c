@@ -83,7 +83,8 @@ static void set_row(struct view_builder *builder, size_t i, struct alert_slot *s
     row->alert = alert_retain(slot->value);
     row->ends_at = slot->ends_at;
     row->updated_at = slot->updated_at;
-    row->incident = slot->reports->incident.period;
+    row->began_at = slot->began_at;
+    row->ack_period = alert_reports_ack_period(slot->reports, builder->now);
     row->stale = alert_slot_state(slot, builder->now) == ALERT_STALE;
     row->stale_until = slot->stale_until;
     row->no_data_since = row->stale ? alert_reports_no_data_since(slot->reports) : 0;

@@ -313,3 +313,9 @@ const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp,
     }
     return NULL;
 }
+
+const struct ack *ack_index_find_slot(const struct ack_index *index, const struct alert_slot *slot,
+                                      struct wire_time now)
+{
+    return ack_index_find(index, slot->fp, alert_reports_ack_period(slot->reports, now), now);
+}

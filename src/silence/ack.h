@@ -3,8 +3,8 @@
  * An acknowledgement lists incidents, each identified by the fingerprint of its alert and its start
  * time. It covers them until it expires or is removed. Coverage is thus a pure function of the
  * record, the alert and the time. No replica renews or ends a record when alerts change. A flush
- * that finds an alert resolved closes its incident (alert/incident.h), so the record does not cover
- * the alert's next incident.
+ * that finds an alert resolved closes its incident, so the record does not cover the alert's next
+ * incident (alert_reports_ack_period()).
  *
  * Coverage only suppresses repeats and escalation steps. An acknowledged alert is not muted, so
  * first notifications, resolved notifications and inhibition are unaffected.
@@ -90,6 +90,10 @@ size_t ack_index_bytes_for(const struct silence *silence);
  * several do, it returns the one that expires last. The result is valid until the index changes. */
 const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp,
                                  struct alert_period incident, struct wire_time now);
+
+/* Like ack_index_find(), for a stored alert. Must be called on the alert thread. */
+const struct ack *ack_index_find_slot(const struct ack_index *index, const struct alert_slot *slot,
+                                      struct wire_time now);
 
 /* Returns the index that the silencer's store maintains. Must be called on the alert thread. */
 const struct ack_index *silencer_acks(const struct silencer *silencer);

@@ -106,16 +106,16 @@ def test_acknowledgement_covers_one_firing_of_the_selected_alerts():
     assert acknowledged(server) == 0
 
 
-def test_acknowledgement_survives_only_a_repeated_end():
-    """Two Prometheus servers report one alert. An old resolution that is sent again keeps the
-    acknowledgement, and a new one ends it. The servers have the same URL, so only their addresses
-    tell them apart."""
+def test_acknowledgement_survives_only_a_refuted_end():
+    """Two Prometheus servers report one alert. The acknowledgement outlasts the resolution of one
+    while the other renews its firing. The servers have the same URL, so only their addresses tell
+    them apart."""
     sink = Sink()
     server = Server(ACK_CONFIG % sink.url)
     started = time.time() - 60
 
-    def post_from(address, ends):
-        body = alert("A", NAMESPACE, starts=started, ends=ends)
+    def post_from(address, ends, starts=started):
+        body = alert("A", NAMESPACE, starts=starts, ends=ends)
         body["generatorURL"] = "http://prometheus/graph?g0.expr=up"
         connection = http.client.HTTPConnection(
             "127.0.0.1", server.port, source_address=(address, 0)
@@ -129,24 +129,23 @@ def test_acknowledgement_survives_only_a_repeated_end():
     def wait_for_status(status):
         wait_for(status, lambda: [b["status"] for b in sink.bodies()[-1:]] == [status], deadline=30)
 
-    def flap(ended):
-        """The first server resolves the alert at `ended`. The second then reports it firing."""
-        post_from("127.0.0.2", ended)
-        wait_for_status("resolved")
-        post_from("127.0.0.3", started + 3600)
-
-    # One server lost the alert a while ago, and the other has reported it since.
-    post_from("127.0.0.2", started + 30)
+    post_from("127.0.0.2", started + 3600)
     post_from("127.0.0.3", started + 3600)
     wait_for_status("firing")
     acknowledge(server, "A")
 
-    flap(started + 30)
+    # The first server misses a scrape.
+    post_from("127.0.0.2", time.time())
+    wait_for_status("resolved")
+    post_from("127.0.0.3", started + 3600)
     wait_for_status("firing")
     expect_no_repeats(sink, server)
     assert acknowledged(server) == 1
 
-    flap(time.time())
+    # The alert really ends, and then recurs.
+    post_from("127.0.0.3", time.time())
+    wait_for_status("resolved")
+    post_from("127.0.0.3", started + 3600, starts=time.time())
     expect_repeats(sink)
     assert acknowledged(server) == 0
 

@@ -288,7 +288,7 @@ def test_heartbeats_need_a_gossip_secret_if_the_server_requires_one():
     assert status == 500 and b"heartbeats cannot be replicated" in body
 
 
-def test_repeated_end_of_a_partner_does_not_restart_the_steps():
+def test_false_resolution_of_a_partner_does_not_restart_the_steps():
     """One Prometheus of a pair reports the alert as firing, and the other keeps resending an old
     resolution. The step after 6 s must be reached although no single firing lasts that long."""
     sink = new_sink()

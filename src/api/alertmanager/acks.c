@@ -123,7 +123,7 @@ static void on_alerts(struct api_op *op)
             bsearch(&row->alert->fp, request->alerts, request->alerts_count, sizeof(fingerprint),
                     mem_compare_u64)) {
             /* On a replica whose clock is behind, an incident begins before its reported start. */
-            starts[count] = max_i64(row->incident.began_at, wire_time_to_ms(row->alert->starts_at));
+            starts[count] = max_i64(row->began_at, wire_time_to_ms(row->alert->starts_at));
             firing[count++] = row->alert->fp;
             is_permitted = is_permitted && silence_scope_permits_alert(&scopes, row->alert);
         }

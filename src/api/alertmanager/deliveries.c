@@ -38,7 +38,7 @@ static bool has_alert_since(const struct listing *listing, const struct dispatch
 {
     for (size_t i = 0; i < group->alerts_count; i++) {
         const struct dispatch_alert_row *row = &listing->view->alerts[group->alerts[i]];
-        if (row->incident.began_at <= time && wire_time_cmp(row->ends_at, listing->now) >= 0)
+        if (row->began_at <= time && wire_time_cmp(row->ends_at, listing->now) >= 0)
             return true;
     }
     return false;

@@ -174,14 +174,14 @@ static void add_member(struct incident *incident, struct member value)
 static struct member member_of_row(const struct incident *incident,
                                    const struct dispatch_alert_row *row)
 {
-    struct member member = { .fp = row->alert->fp, .row = row, .began_at = row->incident.began_at };
+    struct member member = { .fp = row->alert->fp, .row = row, .began_at = row->began_at };
     if (!row->stale && wire_time_cmp(row->ends_at, incident->listing.now) <= 0) {
         member.state = RESOLVED;
         member.resolved_at = wire_time_to_ms(row->ends_at);
         return member;
     }
 
-    member.ack = ack_index_find(incident->acks, member.fp, row->incident, incident->listing.now);
+    member.ack = ack_index_find(incident->acks, member.fp, row->ack_period, incident->listing.now);
     if (row->silenced_by_count)
         member.state = SILENCED;
     else if (member.ack)

@@ -80,9 +80,9 @@ struct summary {
 static const struct ack *ack_of(const struct summary *summary, const struct dispatch_alert_row *row)
 {
     bool firing = row->stale || wire_time_cmp(row->ends_at, summary->listing.now) >= 0;
-    return firing
-               ? ack_index_find(summary->acks, row->alert->fp, row->incident, summary->listing.now)
-               : NULL;
+    return firing ? ack_index_find(summary->acks, row->alert->fp, row->ack_period,
+                                   summary->listing.now)
+                  : NULL;
 }
 
 static enum state state_of(const struct summary *summary, const struct dispatch_alert_row *row,

@@ -113,7 +113,7 @@ static struct str describe_ack(struct why *why, const struct ack_index *acks,
 {
     const struct ack *ack = subject->firing
                                 ? ack_index_find(acks, subject->firing->alert->fp,
-                                                 subject->firing->incident, why->listing.now)
+                                                 subject->firing->ack_period, why->listing.now)
                                 : NULL;
     if (!ack)
         return STR_EMPTY;
@@ -201,8 +201,8 @@ static void find_subjects(const struct api_call *call, struct why *why)
     const struct dispatch_view *view = why->listing.view;
     for (size_t i = 0; i < view->alerts_count; i++) {
         const struct dispatch_alert_row *row = &view->alerts[i];
-        if ((why->wanted_fp && why->wanted_fp != row->alert->fp) ||
-            row->incident.began_at > why->time || !listing_matches(&why->listing, row))
+        if ((why->wanted_fp && why->wanted_fp != row->alert->fp) || row->began_at > why->time ||
+            !listing_matches(&why->listing, row))
             continue;
 
         map64_put(&why->matching, row->alert->fp, why);

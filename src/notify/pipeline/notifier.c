@@ -658,7 +658,7 @@ struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
     flush->alerts_count = flush->unmuted_count = alerts_count;
     for (size_t i = 0; i < alerts_count; i++)
         if (alerts[i].state == ALERT_RESOLVED)
-            notify_read_end(notifier, spec->taken, &alerts[i]);
+            notify_read_end(notifier, &alerts[i]);
 
     LIST_INSERT_HEAD(&notifier->all_flushes, flush, link);
 

@@ -350,8 +350,7 @@ enum alert_state notify_state_seen(const struct delivery *delivery, size_t i);
 bool notify_is_absent(const struct delivery *delivery, size_t i);
 
 /* Sets alert->end from the slot of an alert that is resolved at `now`. */
-void notify_read_end(const struct notifier *notifier, struct wire_time now,
-                     struct notify_alert *alert);
+void notify_read_end(const struct notifier *notifier, struct notify_alert *alert);
 
 /* Sets resolution_held for the alerts that the integration of the delivery has as firing. */
 void notify_hold_open_alerts(struct stage_call *call, const struct delivery *delivery);

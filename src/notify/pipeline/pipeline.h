@@ -304,7 +304,6 @@ struct notify_alert {
         const struct alert *value; /* The flush holds a reference. NULL if no end was read. */
         struct wire_time at;
         enum alert_end kind;
-        bool is_repeated; /* See alert_reports_end_is_repeated(). */
     } end;
 };
 struct notify_flush;

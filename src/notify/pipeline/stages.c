@@ -451,8 +451,7 @@ static enum alert_state read_state(const struct delivery *delivery, size_t i)
                                  : delivery->flush->alerts[i].state;
 }
 
-void notify_read_end(const struct notifier *notifier, struct wire_time now,
-                     struct notify_alert *alert)
+void notify_read_end(const struct notifier *notifier, struct notify_alert *alert)
 {
     const struct alert_slot *slot = alert->slot;
     alert_release(alert->end.value);
@@ -460,7 +459,6 @@ void notify_read_end(const struct notifier *notifier, struct wire_time now,
         .value = alert_retain(slot->value),
         .at = slot->ends_at,
         .kind = alert_store_classify_end(notifier->alerts, slot),
-        .is_repeated = alert_reports_end_is_repeated(slot->reports, now),
     };
 }
 
@@ -488,7 +486,7 @@ static void read_alerts_again(struct stage_call *call, struct delivery *delivery
         const enum alert_state before = read_state(delivery, i);
         enum alert_state state = alert_slot_state(alert->slot, call->wall);
         if (state == ALERT_RESOLVED)
-            notify_read_end(call->notifier, call->wall, alert);
+            notify_read_end(call->notifier, alert);
         else if (state == ALERT_FIRING && before != ALERT_FIRING && !alert->muted &&
                  !passes_muting(call, flush, alert->slot))
             state = before;
@@ -609,18 +607,18 @@ static void rebuild_lists(struct stage_call *call, struct delivery *delivery,
 
 /* Returns the time before which a notification of a firing alert does not count: the start of a new
  * incident, or for the route's own receiver the time at which its steps started again. */
-static wall_ms notified_again_from(const struct notify_flush *flush,
+static wall_ms notified_again_from(const struct notify_flush *flush, struct wire_time now,
                                    const struct notify_alert *alert)
 {
-    const struct alert_route *state =
-        alert_incident_route(&alert->slot->reports->incident, flush->state_id);
-    if (flush->select || !state->steps.closed_at || !alert_period_is_open(state->steps))
+    const struct alert_route state =
+        alert_reports_route(alert->slot->reports, now, flush->state_id);
+    if (flush->select || !state.steps.closed_at || !alert_period_is_open(state.steps))
         return alert->reopened_at;
 
     /* A peer may have notified a new incident before this replica started its steps. */
-    const wall_ms started_at = state->postponed_step
-                                   ? state->steps.began_at
-                                   : min_i64(state->steps.began_at, alert->slot->began_at);
+    const wall_ms started_at = state.postponed_step
+                                   ? state.steps.began_at
+                                   : min_i64(state.steps.began_at, alert->slot->began_at);
     return max_i64(alert->reopened_at, started_at);
 }
 
@@ -635,8 +633,8 @@ static const uint64_t *still_notified(struct stage_call *call, const struct deli
     size_t reopened_count = 0, capacity = 0;
     for (size_t i = 0; entry->firing_count && i < flush->alerts_count; i++) {
         const struct notify_alert *alert = &flush->alerts[i];
-        if (notified_again_from(flush, alert) <= notified_at || !may_page(delivery, i) ||
-            notify_state_seen(delivery, i) != ALERT_FIRING)
+        if (notified_again_from(flush, call->wall, alert) <= notified_at ||
+            !may_page(delivery, i) || notify_state_seen(delivery, i) != ALERT_FIRING)
             continue;
         ARENA_RESERVE(&call->notifier->scratch, reopened, capacity, reopened_count + 1);
         reopened[reopened_count++] = alert->slot->value->nflog_hash;
@@ -732,9 +730,7 @@ static bool all_acknowledged(struct stage_call *call, const struct delivery *del
     for (size_t i = 0; i < flush->alerts_count; i++) {
         const struct notify_alert *alert = &flush->alerts[i];
         if (!alert->muted && notify_state_seen(delivery, i) == ALERT_FIRING &&
-            is_selected(flush, alert->slot) &&
-            !ack_index_find(acks, alert->slot->fp, alert->slot->reports->incident.period,
-                            call->wall))
+            is_selected(flush, alert->slot) && !ack_index_find_slot(acks, alert->slot, call->wall))
             return false;
         spend_budget(call, 1);
     }

@@ -277,7 +277,7 @@ static void fill_notification_state(struct alert_thread *thread, struct engine_t
     const struct alert_slot *slot = alert_store_get(alert_engine_alerts(thread->engine), route->fp);
     route->is_postponed =
         slot && route->route->kind == ROUTE_ESCALATION && route->due == 0 &&
-        alert_incident_route(&slot->reports->incident, route->route->state_id)->postponed_step;
+        alert_reports_route(slot->reports, now.wall, route->route->state_id).postponed_step;
 
     arena_init(&arena, ARENA_NO_LIMIT);
     for (size_t i = 0; i < route->logged_count; i++) {

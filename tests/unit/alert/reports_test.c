@@ -604,7 +604,7 @@ static void resolution_of_the_local_rule_ends_the_report_of_a_peer(void **state)
 
 /* Alertmanager keeps the stored start only if the two time ranges overlap. B's resolution covers
  * 0 s to 20 s, so A's re-send keeps its start of 22 s. */
-static void renewal_after_a_repeated_end_keeps_its_own_start(void **state)
+static void renewal_after_an_old_resolution_keeps_its_own_start(void **state)
 {
     (void)state;
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 22, .starts_s = 22, .ends_s = 262));
@@ -1255,6 +1255,14 @@ static const struct alert_route *route_state(struct alert_store *store)
     return alert_incident_route(&alert_in(store)->reports->incident, ROUTE);
 }
 
+/* Returns the time from which the steps of ROUTE count, in seconds, or -1 if they do not run. */
+static int64_t steps_start_s(struct alert_store *store, int64_t now_s)
+{
+    const struct alert_period steps =
+        alert_reports_route(alert_in(store)->reports, at_s(now_s), ROUTE).steps;
+    return alert_period_is_open(steps) ? steps.began_at / 1000 - at_s(0).s : -1;
+}
+
 /* Two Prometheus servers report the alert until 240 s. One resolves it at 10 s, and the flush at 20
  * s cannot deliver that. */
 static void fail_to_deliver_resolution_at_20s(struct alert_store *store)
@@ -1331,68 +1339,6 @@ static void renewal_after_an_undelivered_resolution_is_a_new_incident(void **sta
     assert_int_not_equal(route_state(local)->reopened_at, 0);
 }
 
-/* A re-sends a resolution that ended at 48 s, although B has fired since 50 s. The flush at 70 s
- * must not take that for a recovery, so the incident still dates from 50 s after B's re-send. */
-static void repeated_end_leaves_the_incident_open(void **state)
-{
-    (void)state;
-    start_firing(local, PROMETHEUS_B, at_s(50));
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 60, .ends_s = 48));
-    flush(local, at_s(70));
-    struct alert_spec renewal = FIRING(.from = PROMETHEUS_B, .received_s = 80, .ends_s = 320);
-    renewal.starts_at = at_s(50);
-    post(local, renewal);
-
-    flush(local, at_s(90));
-
-    assert_int_equal(alert_in(local)->began_at, wire_time_to_ms(at_s(50)));
-}
-
-/* A re-sends its old resolution while B's newer report is valid. That is no recovery, so the
- * escalation (`steps`) continues until B's report expires at 240 s. */
-static void repeated_end_closes_the_incident_when_the_other_report_expires(void **state)
-{
-    (void)state;
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 1));
-    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
-    record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 60, .ends_s = 1));
-
-    flush(local, at_s(239));
-    assert_true(alert_period_is_open(route_state(local)->steps));
-
-    flush(local, at_s(240));
-    assert_false(alert_period_is_open(route_state(local)->steps));
-}
-
-/* A's second resolution has a new end, after B's report. It is a real recovery, so the next flush
- * stops the escalation (`steps`). */
-static void new_end_closes_the_incident_while_the_other_report_is_unexpired(void **state)
-{
-    (void)state;
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 1));
-    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
-    record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 60, .ends_s = 60));
-
-    flush(local, at_s(70));
-    assert_false(alert_period_is_open(route_state(local)->steps));
-}
-
-/* The client's resolution has the same old end as A's. From Prometheus, it would be a mere re-send.
- * From an API client it is deliberate, so the next flush stops the escalation (`steps`). */
-static void backdated_end_from_a_client_closes_the_incident(void **state)
-{
-    (void)state;
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 1));
-    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
-    record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
-    post(local, RESOLUTION(.from = API_CLIENT, .received_s = 60, .ends_s = 1));
-
-    flush(local, at_s(70));
-    assert_false(alert_period_is_open(route_state(local)->steps));
-}
-
 /* Escalation stops, although the resolution is dated before its first step. */
 static void backdated_resolution_ends_the_steps(void **state)
 {
@@ -1403,7 +1349,79 @@ static void backdated_resolution_ends_the_steps(void **state)
 
     flush(local, at_s(50));
 
-    assert_false(alert_period_is_open(route_state(local)->steps));
+    assert_int_equal(steps_start_s(local, 50), -1);
+}
+
+/* A and B fire from 0 s, and the steps start at 10 s. A resolves the alert at 60 s, which the flush
+ * at 70 s finds. Only a firing from before the steps that is renewed after that end refutes it. */
+static void steps_outlast_an_end_only_while_a_sender_refutes_it(void **state)
+{
+    (void)state;
+    static const struct {
+        struct report report;
+        int64_t steps_start_s;
+    } cases[] = {
+        { { .from = PROMETHEUS_B, .received_s = 80, .starts_s = 0, .ends_s = 320 }, 10 },
+        { { .from_rule = true, .received_s = 80, .starts_s = 0, .ends_s = 320 }, 10 },
+
+        /* B has died, or has resolved the alert too. */
+        { { .from = PROMETHEUS_C, .received_s = 80, .starts_s = 80, .ends_s = 320 }, -1 },
+        { { .from = PROMETHEUS_B, .received_s = 80, .starts_s = 0, .ends_s = 80 }, -1 },
+
+        /* The firing began after the steps, has expired, or is that of an ordinary client. */
+        { { .from = PROMETHEUS_C, .received_s = 80, .starts_s = 20, .ends_s = 320 }, -1 },
+        { { .from = PROMETHEUS_C, .received_s = 80, .starts_s = 0, .ends_s = 85 }, -1 },
+        { { .from = API_CLIENT, .received_s = 80, .starts_s = 0, .ends_s = 320 }, -1 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        reset_stores();
+        start_firing(local, PROMETHEUS_A, at_s(0));
+        start_firing(local, PROMETHEUS_B, at_s(0));
+        record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
+        post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 60, .ends_s = 60));
+        flush(local, at_s(70));
+        assert_int_equal(steps_start_s(local, 70), -1);
+
+        post(local, spec_of(cases[i].report));
+
+        assert_int_equal(steps_start_s(local, 90), cases[i].steps_start_s);
+    }
+}
+
+/* The peer starts the steps at 21 s, before it learns of the end at 20 s. */
+static void end_advances_past_steps_that_a_peer_started_just_after_it(void **state)
+{
+    (void)state;
+    start_firing(local, PROMETHEUS_A, at_s(0));
+    share_with(peer, at_s(0));
+    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 20, .ends_s = 20));
+    flush(local, at_s(20));
+    record_flush_event(peer, ALERT_STEPS_STARTED, at_s(21));
+    share_with(peer, at_s(22));
+
+    flush(peer, at_s(30));
+    start_firing(peer, PROMETHEUS_B, at_s(40));
+
+    assert_int_equal(steps_start_s(peer, 40), -1);
+}
+
+/* The peer has missed the end, and still has the steps of the first incident. */
+static void steps_of_a_new_incident_replace_older_ones_in_a_merge(void **state)
+{
+    (void)state;
+    start_firing(local, PROMETHEUS_A, at_s(0));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
+    share_with(peer, at_s(10));
+    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 20, .ends_s = 20));
+    flush(local, at_s(30));
+    start_firing(local, PROMETHEUS_B, at_s(40));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(50));
+
+    share_with(local, at_s(51));
+    share_with(peer, at_s(52));
+
+    assert_int_equal(steps_start_s(local, 52), 50);
+    assert_int_equal(steps_start_s(peer, 52), 50);
 }
 
 /* A failed resolved notification is owed to the receiver. A later delivery settles it, so that
@@ -1526,7 +1544,7 @@ static void returning_peer_does_not_revive_a_forgotten_incident(void **state)
         share_with(local, at_s(1001));
 
         assert_int_equal(acknowledgement_applies(local, at_s(5)), cases[i].continues);
-        assert_int_equal(alert_period_is_open(route_state(local)->steps), cases[i].continues);
+        assert_int_equal(steps_start_s(local, 1001), cases[i].continues ? 10 : -1);
     }
 }
 
@@ -1583,7 +1601,8 @@ static void end_cancels_a_postponement(void **state)
 
     record_flush_event(local, ALERT_STEP_POSTPONED, at_s(111));
 
-    assert_int_equal(route_state(local)->postponed_step, 0);
+    assert_int_equal(alert_reports_route(alert_in(local)->reports, at_s(111), ROUTE).postponed_step,
+                     0);
 }
 
 /* State for a route is kept only for an escalation or an undelivered resolved notification. */
@@ -3102,7 +3121,7 @@ int main(void)
         TEST(report_from_before_a_restart_does_not_inhibit_a_resolution),
         TEST(end_of_sharing_affects_only_copies),
         TEST(resolution_of_the_local_rule_ends_the_report_of_a_peer),
-        TEST(renewal_after_a_repeated_end_keeps_its_own_start),
+        TEST(renewal_after_an_old_resolution_keeps_its_own_start),
         TEST(resolution_of_a_peers_rule_ends_the_local_report),
         TEST(own_rule_outlasts_a_peers_resolution_for_two_evaluations),
         TEST(failed_scrape_ends_only_the_report_of_its_rule),
@@ -3139,11 +3158,10 @@ int main(void)
         TEST(peer_that_missed_the_end_learns_of_the_new_incident),
         TEST(standing_report_begins_a_new_incident),
         TEST(renewal_after_an_undelivered_resolution_is_a_new_incident),
-        TEST(repeated_end_leaves_the_incident_open),
-        TEST(repeated_end_closes_the_incident_when_the_other_report_expires),
-        TEST(new_end_closes_the_incident_while_the_other_report_is_unexpired),
-        TEST(backdated_end_from_a_client_closes_the_incident),
         TEST(backdated_resolution_ends_the_steps),
+        TEST(steps_outlast_an_end_only_while_a_sender_refutes_it),
+        TEST(end_advances_past_steps_that_a_peer_started_just_after_it),
+        TEST(steps_of_a_new_incident_replace_older_ones_in_a_merge),
         TEST(delivered_resolution_is_no_longer_owed),
         TEST(expiry_across_a_restart_continues_the_incident),
         TEST(expiry_while_pending_after_a_restart_continues),

@@ -727,12 +727,30 @@ static void reload_of_combined_routes_drops_an_old_resolution(void **state)
     EXPECT_NO_NEW_NOTIFICATIONS();
 }
 
-/* ---- Rule 12: repeated ends ---- */
+/* ---- Rule 12: refuted ends ---- */
 
-/* Server 1 of a Prometheus pair says that the alert ended at 15s, but server 2 has reported it as
- * firing since. As in Alertmanager, the resolution is sent and the next renewal is paged. The
- * acknowledgement remains, so no repeat follows after 1h. */
-static void repeated_end_is_sent_and_keeps_the_acknowledgement(void **state)
+/* Server 1 of a Prometheus pair misses a scrape, while server 2 keeps the alert. As in Alertmanager,
+ * the resolution is sent and the next renewal is paged. The acknowledgement remains, so no repeat
+ * follows after 1h. */
+static void refuted_end_is_sent_and_keeps_the_acknowledgement(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_wait = "10s", .group_interval = "1m", .repeat_interval = "1h");
+    FIRE("name=a", .from = SERVER_2);
+    acknowledge_for("name=a", "1d");
+    run_until("20s");
+    RESOLVE("name=a", .from = SERVER_1, .starts_at = "0s");
+    run_until("1m20s");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1m10s", .resolved = "a" });
+
+    FIRE("name=a", .from = SERVER_2, .starts_at = "0s");
+    run_until("2h");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1m20s", .firing = "a" });
+}
+
+/* Server 2 renews the alert after server 1 has ended it, and then resolves it too. The recurrence
+ * before the next flush is not acknowledged, so it is repeated after repeat_interval. */
+static void recurrence_after_a_disputed_end_is_not_acknowledged(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "10s", .group_interval = "1m", .repeat_interval = "1h");
@@ -744,38 +762,17 @@ static void repeated_end_is_sent_and_keeps_the_acknowledgement(void **state)
     run_until("1m20s");
     EXPECT_NEW_NOTIFICATIONS({ .at = "1m10s", .resolved = "a" });
 
-    FIRE("name=a", .from = SERVER_2, .starts_at = "0s");
-    run_until("2h");
-    EXPECT_NEW_NOTIFICATIONS({ .at = "1m20s", .firing = "a" });
-}
-
-/* Server 1 repeats a resolution from before server 2 fired the alert. The acknowledgement lasts
- * only until the report of server 2 expires at 4m. The firing at 5m is therefore unacknowledged,
- * and is repeated after repeat_interval. */
-static void repeated_end_voids_the_acknowledgement_once_all_reports_expire(void **state)
-{
-    (void)state;
-    CONFIGURE(.group_wait = "10s", .group_interval = "1m", .repeat_interval = "1h");
-    run_until("1s");
-    FIRE("name=a", .from = SERVER_2, .ends_at = "4m");
-    run_until("20s");
-    acknowledge_for("name=a", "1d");
-    RESOLVE("name=a", .from = SERVER_1, .starts_at = "0s", .ends_at = "0s");
-    run_until("1m20s");
-    EXPECT_NEW_NOTIFICATIONS({ .at = "1m11s", .resolved = "a" });
-
-    run_until("5m");
-    EXPECT_NO_NEW_NOTIFICATIONS();
-
+    RESOLVE("name=a", .from = SERVER_2, .starts_at = "0s");
+    run_until("1m25s");
     FIRE("name=a", .from = SERVER_1_NEW_FIRING);
     run_until("2h");
-    EXPECT_NEW_NOTIFICATIONS({ .at = "5m10s", .firing = "a" }, { .at = "1h6m10s", .firing = "a" });
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1m35s", .firing = "a" }, { .at = "1h2m35s", .firing = "a" });
 }
 
 /* Server 1 repeats a resolution from before server 2 fired alert a. After sending it, Alertmanager
  * would delete the group and create a new one for b. The third notification therefore comes at
  * 1m20s + group_wait. */
-static void alert_after_a_repeated_end_gets_group_wait(void **state)
+static void alert_after_a_false_resolution_gets_group_wait(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "10s", .group_interval = "1m", .repeat_interval = "1h");
@@ -918,9 +915,9 @@ int main(void)
         TEST(reload_drops_resolutions_older_than_the_gc_interval),
         TEST(reload_of_only_rules_keeps_a_waiting_resolution),
         TEST(reload_of_combined_routes_drops_an_old_resolution),
-        TEST(repeated_end_is_sent_and_keeps_the_acknowledgement),
-        TEST(repeated_end_voids_the_acknowledgement_once_all_reports_expire),
-        TEST(alert_after_a_repeated_end_gets_group_wait),
+        TEST(refuted_end_is_sent_and_keeps_the_acknowledgement),
+        TEST(recurrence_after_a_disputed_end_is_not_acknowledged),
+        TEST(alert_after_a_false_resolution_gets_group_wait),
         TEST(page_of_a_peer_does_not_resolve_a_firing_group),
         TEST(recurrence_waits_if_a_peer_has_delivered_the_flush),
         TEST(recurrence_joins_a_delivery_only_if_it_is_not_muted),

@@ -222,9 +222,9 @@ static void step_due_while_servers_disagree_is_sent_on_renewal(void **state)
                              { .at = "20m30s", .to = "tertiary", .firing = "a" });
 }
 
-/* Only the first route is flushed while the alert is resolved. That ends the acknowledgement, but
- * the step of the second route still counts from 30s. */
-static void end_on_another_route_does_not_restart_the_steps(void **state)
+/* Only the first route is flushed while the alert is resolved. That ends the acknowledgement and
+ * the steps of the second route, which start again with a page at its next flush. */
+static void end_on_another_route_restarts_the_steps(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "30s", .group_interval = "1h",
@@ -240,9 +240,10 @@ static void end_on_another_route_does_not_restart_the_steps(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "2m30s", .to = "tertiary", .resolved = "a" });
 
     FIRE("name=a");
-    run_until("17m");
+    run_until("2h");
     EXPECT_NEW_NOTIFICATIONS({ .at = "3m50s", .to = "tertiary", .firing = "a" },
-                             { .at = "10m30s", .to = "secondary", .firing = "a" });
+                             { .at = "1h30s", .to = "primary", .firing = "a" },
+                             { .at = "1h10m30s", .to = "secondary", .firing = "a" });
 }
 
 /* The first flush after the silence is at 1h30s, and the escalation counts from that page. */
@@ -582,7 +583,7 @@ static void recurrence_in_a_larger_group_gets_its_overdue_step(void **state)
 /* Server 1 of a Prometheus pair says that alert a ended at 40m, but server 2 has reported it as
  * firing since. The escalation therefore still counts from 30s. The step at 1h1m30s leaves a out,
  * and is sent for it as soon as it is renewed. */
-static void repeated_end_does_not_restart_the_steps(void **state)
+static void refuted_end_does_not_restart_the_steps(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "30s", .group_interval = "1h",
@@ -1141,7 +1142,7 @@ int main(void)
         TEST(resolution_from_one_server_of_a_pair_voids_the_acknowledgement),
         TEST(step_due_while_briefly_resolved_is_sent_on_refiring),
         TEST(step_due_while_servers_disagree_is_sent_on_renewal),
-        TEST(end_on_another_route_does_not_restart_the_steps),
+        TEST(end_on_another_route_restarts_the_steps),
         TEST(steps_do_not_start_while_the_primary_is_muted),
         TEST(steps_run_while_the_primary_fails),
         TEST(acknowledgement_stops_steps_and_keeps_the_resolution),
@@ -1160,7 +1161,7 @@ int main(void)
         TEST(acknowledgement_before_the_first_flush_delays_nothing),
         TEST(silence_postpones_no_step_that_is_not_due),
         TEST(recurrence_in_a_larger_group_gets_its_overdue_step),
-        TEST(repeated_end_does_not_restart_the_steps),
+        TEST(refuted_end_does_not_restart_the_steps),
         TEST(stale_alert_gets_its_overdue_step_when_it_is_renewed),
         TEST(reload_during_a_silence_does_not_postpone_a_sent_step),
         TEST(later_silence_does_not_postpone_a_step_that_failed),

@@ -1828,7 +1828,7 @@ static void expect_row_matches_stores(const struct dispatch_alert_row *row, fing
     assert_ptr_equal(row->alert, stored->value);
     assert_int_equal(wire_time_cmp(row->ends_at, stored->ends_at), 0);
     assert_int_equal(wire_time_cmp(row->updated_at, stored->updated_at), 0);
-    assert_int_equal(row->incident.began_at, stored->began_at);
+    assert_int_equal(row->began_at, stored->began_at);
     assert_int_equal(row->stale, alert_slot_state(stored, wall_now()) == ALERT_STALE);
     assert_int_equal(row->routes->n, 1);
 
