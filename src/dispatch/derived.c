@@ -7,8 +7,8 @@
  * - Selection. A flush notifies only the alerts that are due. An alert is due for an escalation
  *   step once the step's `after` has passed on its escalation timer, unless it is acknowledged. It
  *   is due for a fallback while the primary's delivery is overdue.
- * - Timers. A group is also flushed when an alert becomes due. An additional flush is harmless,
- *   because it is deduplicated.
+ * - Timers. A group is flushed with the group of its route, and when an alert becomes due. An
+ *   additional flush is harmless, because it is deduplicated.
  *
  * The escalation timer is stored and replicated with its alert (struct alert_route). It follows
  * rules 12 and 13 of docs/developers/internals/alert-status.md.

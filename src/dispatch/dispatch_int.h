@@ -312,7 +312,7 @@ void dispatch_derived_alert_updated(struct dispatch *dispatcher, struct group *g
 void dispatch_derived_flush_started(struct dispatch *dispatcher, struct group *group,
                                     struct notify_alert *alerts, size_t n);
 
-/* Flushes the steps and fallbacks of a configured group, so that they follow what it has found. */
+/* Flushes the steps and fallbacks of a group. Only a configured group has any. */
 void dispatch_derived_flush_now(struct dispatch *dispatcher, const struct group *group);
 
 /* Applies the outcome of any group's flush to its own timer and to its fallback. */

@@ -691,10 +691,9 @@ static struct notify_alert read_member(struct dispatch *dispatcher, struct group
     if (alert.state == ALERT_FIRING && slot->reports->incident.routes_count == 0)
         return alert;
 
-    if (group->route->kind == ROUTE_CONFIGURED &&
+    if (group->route->kind == ROUTE_CONFIGURED)
         dispatch_group_report(dispatcher, group, slot,
-                              (struct alert_event){ .kind = ALERT_FLUSHED }))
-        dispatch_derived_flush_now(dispatcher, group);
+                              (struct alert_event){ .kind = ALERT_FLUSHED });
 
     alert.reopened_at =
         alert_incident_route(&slot->reports->incident, group->route->state_id)->reopened_at;
@@ -790,6 +789,9 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
     else if (group->gained)
         dispatch_history_flush_started(dispatcher, alerts, n);
     group->gained = false;
+
+    /* With a timer phase of its own, a step could send an end that its route never finds. */
+    dispatch_derived_flush_now(dispatcher, group);
 
     struct notify_flush_spec spec = {
         .owner = group,

@@ -88,6 +88,25 @@ static void flapping_between_flushes_does_not_restart_the_steps(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "10m30s", .to = "secondary", .firing = "a" });
 }
 
+/* The route is flushed at 30s and 1h30s, and the step at 10m30s. The alert is resolved only from
+ * 1h5m to 1h15m, which the person on call never learns. The step must not learn it either. */
+static void step_does_not_find_an_end_between_the_flushes_of_its_route(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_wait = "30s", .group_interval = "1h",
+              .escalation = "[{after: 10m, receiver: secondary}]");
+    FIRE("name=a");
+    run_until("1h5m");
+
+    RESOLVE("name=a");
+    run_until("1h15m");
+    EXPECT_NO_NEW_NOTIFICATIONS();
+
+    FIRE("name=a");
+    run_until("3h");
+    EXPECT_NO_NEW_NOTIFICATIONS();
+}
+
 static void incident_after_notified_resolution_restarts_the_steps(void **state)
 {
     (void)state;
@@ -483,28 +502,31 @@ static void steps_survive_reloads_and_restarts(void **state)
                              { .at = "15m30s", .to = "tertiary", .firing = "a" });
 }
 
-/* The step is flushed at 1h10m30s, between the flushes of its route at 1h30s and 2h30s. Only the
- * secondary therefore sees the alert flap. */
+/* The step falls due for b at 1h10m30s, between the flushes of its route at 1h30s and 2h30s. Only
+ * the secondary therefore sees alert a flap. */
 static void second_resolution_of_a_step_survives_a_reload(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "30s", .group_interval = "1h",
               .escalation = SECONDARY_AFTER_10M_TERTIARY_AFTER_20M);
     FIRE("name=a");
+    run_until("30m");
+    FIRE("name=b");
     run_until("1h10m");
 
     RESOLVE("name=a");
     run_until("1h12m");
-    EXPECT_NEW_NOTIFICATIONS({ .at = "1h10m30s", .to = "secondary", .resolved = "a" });
+    EXPECT_NEW_NOTIFICATIONS(
+        { .at = "1h10m30s", .to = "secondary", .firing = "b", .resolved = "a" });
 
     FIRE("name=a");
     run_until("1h13m");
-    EXPECT_NEW_NOTIFICATIONS({ .at = "1h12m", .to = "secondary", .firing = "a" });
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1h12m", .to = "secondary", .firing = "a, b" });
 
     RESOLVE("name=a");
     reload_same_config();
     run_until("2h30m");
-    EXPECT_AMONG_NEW_NOTIFICATIONS({ .to = "secondary", .resolved = "a" });
+    EXPECT_AMONG_NEW_NOTIFICATIONS({ .to = "secondary", .firing = "b", .resolved = "a" });
 }
 
 /* The step of the old incident would be due at 1h1m30s, just after the alert has fired again. It
@@ -1136,6 +1158,7 @@ int main(void)
         TEST(step_that_was_not_notified_gets_no_resolution),
         TEST(each_alert_escalates_from_its_own_first_flush),
         TEST(flapping_between_flushes_does_not_restart_the_steps),
+        TEST(step_does_not_find_an_end_between_the_flushes_of_its_route),
         TEST(incident_after_notified_resolution_restarts_the_steps),
         TEST(acknowledgement_lasts_until_a_flush_finds_the_end),
         TEST(acknowledgement_ends_with_a_muted_resolution),
