@@ -707,6 +707,17 @@ static bool apply_event(struct alert_reports **address, struct wire_time now, wa
     return on_finding(*address, now, event);
 }
 
+/* Returns the beginning of a new incident, which is the earliest start of its firings. A firing
+ * from before the previous end counts from its report, because the alert was resolved until then. */
+static wall_ms date_beginning(const struct alert_reports *set, struct wire_time now)
+{
+    const wall_ms closed_at = set->incident.period.closed_at;
+    wall_ms began_at = min_i64(first_start_from(set, now, closed_at), wire_time_to_ms(now));
+    if (alert_reports_firing_since(set, now) < closed_at)
+        began_at = min_i64(began_at, wire_time_to_ms(alert_reports_newest(set)->updated_at));
+    return max_i64(began_at, closed_at + 1);
+}
+
 static void check_invariants(const struct alert_reports *set, bool fires)
 {
     ASSERT(set->n > 0 && set->n <= ALERT_SOURCES_MAX); /* I1 */
@@ -739,9 +750,8 @@ bool alert_reports_apply(struct alert_reports **address, struct wire_time now, w
             set->local.received_at = 0;
     }
 
-    struct alert_period *period = &set->incident.period;
-    if (fires && !alert_period_is_open(*period))
-        period->began_at = max_i64(alert_reports_firing_since(set, now), period->closed_at + 1);
+    if (fires && !alert_period_is_open(set->incident.period))
+        set->incident.period.began_at = date_beginning(set, now);
     check_invariants(set, fires);
     return changed;
 }

@@ -86,18 +86,10 @@ static void add_evidence(struct dispatch *dispatcher, struct incident_record *re
                             &part);
 }
 
-/* Returns true if reports date the incident back to before a notification that its record has not
- * seen. That may have had the alert, and counted for the previous incident. */
-static bool spans_unseen_notification(const struct incident_record *record)
-{
-    const struct incident_delivery *deciding = incident_deciding(record, /*receiver=*/STR_EMPTY);
-    return deciding && incident_shown_start(record, deciding) < record->unseen_until;
-}
-
 static enum outcome_gap gap_of(const struct outcomes *outcomes,
                                const struct incident_record *record)
 {
-    if (record->began_at < outcomes->records_since || spans_unseen_notification(record))
+    if (record->began_at < outcomes->records_since)
         return GAP_BEFORE_RECORDS;
     if (record->began_at < outcomes->started_at || record->began_at <= outcomes->interrupted_until)
         return GAP_INTERRUPTED;
@@ -185,11 +177,6 @@ static void end_record(struct dispatch *dispatcher, struct incident_record *reco
                                .noticed_at = wire_time_to_ms(dispatcher->wall),
                                .peers_done_at = dispatcher->now };
     record->ended_at = max_i64(ended_at, max_i64(record->began_at, record->reported_at));
-
-    for (size_t i = 0; record->last_sent_at > ended_at && i < record->deliveries_count; i++) {
-        struct destination *to = destination_of(&record->deliveries[i]);
-        to->sent_outside_at = max_i64(to->sent_outside_at, record->last_sent_at);
-    }
 
     bool all_notified = true;
     for (size_t i = 0; i < record->deliveries_count; i++)
@@ -299,23 +286,6 @@ static void add_destinations(struct dispatch *dispatcher, struct incident_record
     }
 }
 
-/* Returns the time of the last notification that may have had an alert after the end of its
- * incident, or 0. A group that has not sent any may be the successor of one that has. */
-static wall_ms last_notification_at(const struct dispatch *dispatcher,
-                                    struct route_cache_entry *cached)
-{
-    wall_ms latest = 0;
-    for (size_t i = 0; i < cached->set->n_all; i++) {
-        const struct group *group = dispatch_route_cache_groups(cached)[i];
-        for (size_t k = 0; group && k < group->attempts_count; k++) {
-            struct destination *to = dispatcher->destinations.by_route[group->route->index].v[k];
-            const wall_ms sent_at = group->attempts[k].sent_at;
-            latest = max_i64(latest, min_i64(sent_at ? sent_at : INT64_MAX, to->sent_outside_at));
-        }
-    }
-    return latest;
-}
-
 static struct incident_record *open_record_of(const struct dispatch *dispatcher,
                                               const struct alert_slot *slot)
 {
@@ -354,14 +324,15 @@ void dispatch_outcomes_follow(struct dispatch *dispatcher, const struct alert_sl
         record->fp = slot->fp;
         record->began_at = period.began_at;
         record->reported_at = fired_at > period.closed_at ? fired_at : 0;
-        record->unseen_until = period.closed_at ? last_notification_at(dispatcher, cached) : 0;
         record->older = map64_put(&outcomes->latest, slot->value->nflog_hash, record);
         add_destinations(dispatcher, record, cached);
 
-        /* After a false end, the incident is dated back to that. It may have been notified since,
-         * and the entry could be replaced before the next flush. */
+        /* A peer may have notified a recurrence before this replica learned of it, and the entry
+         * could be replaced before the next flush. */
         struct group **groups = dispatch_route_cache_groups(cached);
-        for (size_t i = 0; period.began_at == period.closed_at + 1 && i < cached->set->n_all; i++)
+        const bool is_dated_back =
+            period.closed_at && period.began_at < wire_time_to_ms(dispatcher->wall);
+        for (size_t i = 0; is_dated_back && i < cached->set->n_all; i++)
             if (groups[i])
                 map64_put(&outcomes->unread, groups[i]->api_id, outcomes);
     }
@@ -434,12 +405,8 @@ static void apply_log_entry(struct dispatch *dispatcher, const struct nflog_entr
         if (i >= sent_count)
             reason = i < unsent_from ? REASON_MAYBE_TRUNCATED : REASON_TRUNCATED;
         struct incident_record *record = record_at(dispatcher, logged->firing[i], at);
-        if (record) {
-            record->last_sent_at = max_i64(record->last_sent_at, at);
+        if (record)
             add_evidence(dispatcher, record, to, reason, at, /*error=*/STR_EMPTY);
-        }
-        if (!record || record->ended_at)
-            to->sent_outside_at = max_i64(to->sent_outside_at, at);
 
         struct incident_record *latest = record_at(dispatcher, logged->firing[i], INT64_MAX);
         if (latest == record || to->name.derivation.n)

@@ -88,10 +88,8 @@ struct incident_delivery {
 struct incident_record {
     fingerprint fp;
     wall_ms began_at;
-    wall_ms reported_at;  /* The first report, or 0 if its time is not known. */
-    wall_ms ended_at;     /* 0 if no end is on record. */
-    wall_ms unseen_until; /* The last notification before the record was created. Not stored. */
-    wall_ms last_sent_at; /* The last notification that had the alert as firing. Not stored. */
+    wall_ms reported_at; /* The first report, or 0 if its time is not known. */
+    wall_ms ended_at;    /* 0 if no end is on record. */
     struct incident_delivery *deliveries;
     uint32_t deliveries_count;
     enum outcome_gap gap;

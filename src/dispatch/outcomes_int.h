@@ -19,7 +19,6 @@ struct destination {
     bool send_resolved;
     uint64_t alerts_max;
     struct attempt_times last;
-    wall_ms sent_outside_at; /* The last notification that had an alert outside its incident. */
 
     /* Describe the last failure since the start, for the built-in alert. */
     enum err_cause failure_cause;

@@ -1352,6 +1352,19 @@ static void backdated_resolution_ends_the_steps(void **state)
     assert_int_equal(steps_start_s(local, 50), -1);
 }
 
+/* A resolves the alert at 60 s, and a flush finds that. B renews its old firing at 100 s. */
+static void incident_after_a_false_end_begins_with_its_first_report(void **state)
+{
+    (void)state;
+    start_firing(local, PROMETHEUS_B, at_s(0));
+    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 60, .ends_s = 60));
+    flush(local, at_s(70));
+
+    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 100, .starts_s = 0, .ends_s = 340));
+
+    assert_int_equal(alert_in(local)->began_at, wire_time_to_ms(at_s(100)));
+}
+
 /* A and B fire from 0 s, and the steps start at 10 s. A resolves the alert at 60 s, which the flush
  * at 70 s finds. Only a firing from before the steps that is renewed after that end refutes it. */
 static void steps_outlast_an_end_only_while_a_sender_refutes_it(void **state)
@@ -3159,6 +3172,7 @@ int main(void)
         TEST(standing_report_begins_a_new_incident),
         TEST(renewal_after_an_undelivered_resolution_is_a_new_incident),
         TEST(backdated_resolution_ends_the_steps),
+        TEST(incident_after_a_false_end_begins_with_its_first_report),
         TEST(steps_outlast_an_end_only_while_a_sender_refutes_it),
         TEST(end_advances_past_steps_that_a_peer_started_just_after_it),
         TEST(steps_of_a_new_incident_replace_older_ones_in_a_merge),

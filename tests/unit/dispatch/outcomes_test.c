@@ -678,16 +678,12 @@ static enum outcome outcome_after_firing_again(const char *ends_at, const char *
     return incident_outcome(latest_record(), incident_deciding(latest_record(), STR("primary")));
 }
 
-static void no_miss_is_claimed_for_a_period_that_includes_a_page(void **state)
+/* The sender dates the end before the page, and the recurrence before that end. */
+static void incident_with_an_old_start_is_judged_from_its_report(void **state)
 {
     (void)state;
-    assert_int_equal(outcome_after_firing_again("10s", "0s"), OUTCOME_UNKNOWN);
-}
-
-static void miss_is_known_if_the_period_includes_only_a_resolution(void **state)
-{
-    (void)state;
-    assert_int_equal(outcome_after_firing_again("35s", "0s"), OUTCOME_BRIEF);
+    assert_int_equal(outcome_after_firing_again("10s", "0s"), OUTCOME_BRIEF);
+    assert_int_equal(latest_record()->began_at, unix_ms_at("6m"));
 }
 
 static void miss_is_known_if_the_incident_began_after_the_last_page(void **state)
@@ -1131,8 +1127,7 @@ int main(void)
         TEST(log_entry_that_arrives_before_its_alert_counts),
         TEST(delayed_log_entry_counts_for_the_incident_of_its_time),
         TEST(earlier_start_from_a_peer_lets_its_notification_count),
-        TEST(no_miss_is_claimed_for_a_period_that_includes_a_page),
-        TEST(miss_is_known_if_the_period_includes_only_a_resolution),
+        TEST(incident_with_an_old_start_is_judged_from_its_report),
         TEST(miss_is_known_if_the_incident_began_after_the_last_page),
         TEST(max_alerts_applies_to_the_notification_of_a_peer),
         TEST(false_resolution_by_a_peer_does_not_begin_a_new_incident),
