@@ -413,8 +413,9 @@ static void apply_log_entry(struct dispatch *dispatcher, const struct nflog_entr
             continue;
         add_evidence(dispatcher, latest, to, REASON_LISTED_EARLIER, at, /*error=*/STR_EMPTY);
 
-        /* An entry that arrived during the incident may have been dated by a slow clock. */
-        if (!record && logged->received_at != INT64_MAX && logged->received_at >= latest->began_at)
+        /* The entry may be from this incident if the clock of a peer is known to be slow. */
+        if (!record &&
+            nflog_entry_local_time(logged, dispatch_clock_lag_ms(dispatcher)) >= latest->began_at)
             latest->gap = GAP_INTERRUPTED;
 
         /* A client that sends no start time may have been reporting the alert all along. */

@@ -2,6 +2,7 @@
  * its outcome is what the receiver got, by the definitions in internals/outcomes.md. */
 #include "dispatch/outcomes.h"
 
+#include "notify/pipeline/sender_status.h"
 #include "unit/dispatch/timeline_fixture.h"
 
 #define GROUP_OF_A "{}:{alertname=\"A\"}"
@@ -777,6 +778,36 @@ static void outcome_is_unknown_if_a_peer_entry_may_have_been_missed(void **state
     }
 }
 
+/* A log entry that is dated 40s arrives at 1m5s, during a short incident that began at 1m. It can
+ * be about that incident only if the clock of the peer is at least 20 s behind. */
+static void late_log_entry_makes_an_outcome_unknown_only_with_a_slow_clock(void **state)
+{
+    (void)state;
+    const struct sender_member pair[] = { { .name = STR("local"), .sends_status = true },
+                                          { .name = STR("peer"), .sends_status = true } };
+    for (int64_t lag_s = 0; lag_s <= 30; lag_s += 15) {
+        reset_fixture();
+        enable_history();
+        CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
+        alert_fixture_peers(&replica, &(struct sender_members){ .v = pair, .n = 2 },
+                            /*settled=*/true);
+        run_until("1m");
+        FIRE("alertname=A", .ends_at = "1m10s");
+        run_until("1m5s");
+
+        struct buf status = { 0 };
+        sender_status_encode(&status,
+                             &(struct sender_status){ .name = STR("peer"),
+                                                      .clock = unix_ms_at("1m5s") - 1000 * lag_s });
+        SEND_EVENT(.kind = DISPATCH_STATUS, .status = buf_view(&status));
+        buf_deinit(&status);
+        PEER_NOTIFIES(.group_key = GROUP_OF_A, .at = "40s", .firing = { "alertname=A" });
+        run_until("20m");
+
+        assert_int_equal(latest_record()->gap, lag_s == 30 ? GAP_INTERRUPTED : GAP_NONE);
+    }
+}
+
 /* DISPATCH_PAUSED reports that the process was frozen. No peer can have paged in that time, so the
  * alert has certainly ended before its first notification. */
 static void suspension_without_peers_leaves_the_outcome_known(void **state)
@@ -1133,6 +1164,7 @@ int main(void)
         TEST(false_resolution_by_a_peer_does_not_begin_a_new_incident),
         TEST(flap_between_two_flushes_continues_the_incident),
         TEST(outcome_is_unknown_if_a_peer_entry_may_have_been_missed),
+        TEST(late_log_entry_makes_an_outcome_unknown_only_with_a_slow_clock),
         TEST(suspension_without_peers_leaves_the_outcome_known),
         TEST(restart_and_reload_count_nothing_twice),
         TEST(outcome_of_an_earlier_incident_is_not_restored_for_a_new_one),
