@@ -815,6 +815,29 @@ static void page_of_a_peer_does_not_resolve_a_firing_group(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "5m10s", .firing = "b", .resolved = "a" });
 }
 
+/* The peer's page lacks c, so the delivery continues. All of its alerts have ended by then, but b
+ * fires. As in Alertmanager, it sends what its flush has read. */
+static void page_of_a_peer_does_not_turn_a_page_into_a_resolution(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_wait = "10s", .group_interval = "5m");
+    primary_receiver = FAILING_RECEIVER;
+    FIRE("name=a");
+    FIRE("name=c");
+    run_until("20s");
+    FIRE("name=b");
+    RESOLVE("name=a", .starts_at = "0s");
+    RESOLVE("name=c", .starts_at = "0s");
+    run_until("50s");
+
+    primary_receiver = HEALTHY_RECEIVER;
+    PEER_NOTIFIES(.group_key = "{}:{}", .firing = { "name=a" });
+    run_until("6m");
+
+    EXPECT_NEW_NOTIFICATIONS({ .firing = "a, c" },
+                             { .at = "5m10s", .firing = "b", .resolved = "a, c" });
+}
+
 enum muting { NOT_MUTED, SILENCED, INHIBITED };
 
 /* The flush at 5m10s has a as resolved and b as firing, and the receiver is down. Alert a fires
@@ -919,6 +942,7 @@ int main(void)
         TEST(recurrence_after_a_disputed_end_is_not_acknowledged),
         TEST(alert_after_a_false_resolution_gets_group_wait),
         TEST(page_of_a_peer_does_not_resolve_a_firing_group),
+        TEST(page_of_a_peer_does_not_turn_a_page_into_a_resolution),
         TEST(recurrence_waits_if_a_peer_has_delivered_the_flush),
         TEST(recurrence_joins_a_delivery_only_if_it_is_not_muted),
     };
