@@ -214,9 +214,13 @@ static void check_firing(const struct delivery *delivery, size_t alert)
     if (!holds_at_some_time_since_flush(delivery, model->may_fire))
         fail(delivery, CHECK_FALSE_PAGE, alert, "an alert that no current report supports");
 
-    /* Alertmanager checks time intervals against the tick of the flush, and silences later. */
+    /* Alertmanager checks time intervals against the tick of the flush, and silences after it has
+     * read the alert as firing. */
+    const int64_t fired_ms =
+        later(periods_next(model->may_fire, delivery->flushed_ms).start, delivery->flushed_ms);
     const bool is_muted =
-        holds_since_flush(delivery, model->must_suppress) ||
+        periods_cover(model->must_suppress, earlier(fired_ms, message->sent_ms),
+                      message->sent_ms) ||
         holds_since_flush(delivery, delivery->judge->history->groups[message->group].muted);
     if (is_muted)
         fail(delivery, CHECK_MUTED, alert, "a muted alert");
@@ -247,6 +251,32 @@ static void check_resolved(const struct delivery *delivery, size_t alert)
         holds_since_flush(delivery, delivery->alerts[alert].fires_on_peer))
         fail(delivery, CHECK_FALSE_RESOLUTION, alert,
              "the resolution of an alert that is reported as firing");
+}
+
+/* A message without a firing alert closes its group at the pager. That is false if, at every
+ * possible time of the flush, some alert of the group certainly fired and was not muted. Each of
+ * the resolutions in such a message can be true by itself. */
+static void check_group_resolved(const struct delivery *delivery)
+{
+    struct judge *judge = delivery->judge;
+    const struct message *message = delivery->message;
+    struct periods open = { 0 };
+    int64_t flushed_ms = delivery->flushed_ms;
+    FOR_EACH_ALERT (alert, model_members(judge, message->group)) {
+        const struct alert_model *model = &delivery->alerts[alert];
+
+        /* The flush is later than the beginning of each firing that it resolves. */
+        const struct period firing = periods_next(model->must_fire, message->starts_ms[alert]);
+        if (lists_resolved(message, alert) && firing.start < message->sent_ms &&
+            firing.start <=
+                periods_next(model->may_fire, message->starts_ms[alert]).start + PROPAGATION_MS)
+            flushed_ms = later(flushed_ms, firing.start);
+        if (!periods_overlap(model->may_mute, delivery->flushed_ms, message->sent_ms))
+            open = periods_or(judge->arena, open, model->must_fire);
+    }
+    if (periods_cover(open, flushed_ms, message->sent_ms))
+        fail(delivery, CHECK_FALSE_RESOLUTION, first_alert(message->resolved),
+             "the resolution of a group in which an alert has fired throughout");
 }
 
 /* ---- Duplicates ---- */
@@ -491,6 +521,8 @@ static void check_message(struct judge *judge, const struct message *message,
             check_resolved(&delivery, alert);
         check_content(&delivery, alert);
     }
+    if (message->receiver == RECEIVER_PAGER && !message->firing)
+        check_group_resolved(&delivery);
     check_duplicate(&delivery);
 }
 
