@@ -47,9 +47,10 @@ static int64_t earliest_escalation_ms(const struct delivery *delivery, size_t al
     const int64_t wait_ms = longest_peer_wait_ms(judge->scenario);
 
     /* An escalation starts after the last resolution that the pager has certainly got. */
+    const struct period sending = { delivery->flushed_ms, delivery->message->sent_ms };
     int64_t since_ms = 0;
     FOR_EACH (message, judge->history->groups[delivery->message->group].messages[RECEIVER_PAGER])
-        if (model_ends_incident(judge, message, alert) &&
+        if (model_ends_incident(judge, message, alert, sending) &&
             message->confirmed_ms + PROPAGATION_MS < delivery->flushed_ms &&
             model_is_fault_free_except(judge, SENDER_FAULTS | BIT(FAULT_RELOAD), message->sent_ms,
                                        delivery->message->sent_ms))
@@ -76,29 +77,6 @@ static int64_t earliest_escalation_ms(const struct delivery *delivery, size_t al
     return start_ms;
 }
 
-/* Returns true if a peer may have postponed a step while the alert's last resolution was flushed.
- * That peer still had the alert as firing, and muted or acknowledged. */
-static bool may_resume_old_steps(const struct delivery *delivery, size_t alert)
-{
-    const struct judge *judge = delivery->judge;
-    const struct message *end = NULL;
-    FOR_EACH (message, judge->history->groups[delivery->message->group].messages[RECEIVER_PAGER])
-        if (model_ends_incident(judge, message, alert) && message->sent_ms < delivery->flushed_ms)
-            end = message;
-    if (!end)
-        return false;
-
-    FOR_EACH_REPLICA (judge, peer) {
-        const struct periods postponing =
-            periods_and(judge->arena, judge->replicas[peer].alerts[alert].may_fire,
-                        judge->may_be_muted_or_acked[alert]);
-        if (peer != end->node &&
-            periods_overlap(postponing, model_earliest_flush_ms(judge, end), end->sent_ms))
-            return true;
-    }
-    return false;
-}
-
 /* An escalation step must not get an alert early or while it is acknowledged. */
 static void check_step(const struct delivery *delivery, size_t alert)
 {
@@ -121,9 +99,7 @@ static void check_step(const struct delivery *delivery, size_t alert)
     if (holds_since_flush(delivery, delivery->alerts[alert].must_ack))
         fail(delivery, CHECK_ACKNOWLEDGED, alert, "an acknowledged alert");
     if (message->sent_ms + PROPAGATION_MS < earliest_escalation_ms(delivery, alert) + after_ms)
-        fail(delivery,
-             may_resume_old_steps(delivery, alert) ? CHECK_KNOWN_RESUMED_STEPS : CHECK_STEP_EARLY,
-             alert, "the alert before the step was due");
+        fail(delivery, CHECK_STEP_EARLY, alert, "the alert before the step was due");
 }
 
 /* The fallback must not get an alert before the pager has rejected a message, or has failed for

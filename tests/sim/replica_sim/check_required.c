@@ -180,7 +180,7 @@ static struct periods step_due(const struct subject *subject)
 }
 
 /* Returns the periods in which the replica has failed to send the alert's resolution to the pager,
- * and the pager still fails. A repeated end does not count. */
+ * and the pager still fails. */
 static struct periods resolution_undelivered(const struct subject *subject)
 {
     const struct judge *judge = subject->judge;
@@ -189,7 +189,7 @@ static struct periods resolution_undelivered(const struct subject *subject)
         const struct period outage =
             periods_next(subject->group_history->outages, message->sent_ms);
         const struct period able = periods_next(subject->can_send, message->sent_ms);
-        if (message->node == subject->node && model_ends_incident(judge, message, subject->alert) &&
+        if (message->node == subject->node && lists_resolved(message, subject->alert) &&
             later(outage.start, able.start) <= message->sent_ms)
             periods_add(judge->arena, &result, message->sent_ms, earlier(outage.end, able.end));
     }
@@ -617,7 +617,8 @@ static void check_postponements(const struct subject *subject)
         if (!has_started && is_page(message, subject->alert))
             check_postponement(subject, message);
         if (lists_firing(message, subject->alert) ||
-            model_ends_incident(subject->judge, message, subject->alert))
+            model_ends_incident(subject->judge, message, subject->alert,
+                                (struct period){ message->sent_ms, NEVER }))
             has_started = lists_firing(message, subject->alert);
     }
 }

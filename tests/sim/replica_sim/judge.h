@@ -47,8 +47,6 @@ struct alert_model {
     struct periods may_be_stale;
     struct periods may_be_unresolved; /* It may be firing, stale or forgotten. */
     struct periods fires_on_peer;     /* Only peers are sent the alert, and it must fire there. */
-    struct periods must_continue;     /* As must_fire, but a repeated end does not interrupt it. */
-    struct periods may_repeat_end;    /* A sender repeats an end that precedes a firing report. */
     struct periods must_mute, may_mute;
     struct periods must_suppress; /* The part of must_mute that silences and inhibition cause. */
     struct periods must_ack, may_ack;
@@ -202,8 +200,16 @@ int64_t model_earliest_flush_ms(const struct judge *judge, const struct message 
 struct periods model_may_hold(const struct judge *judge, size_t node, size_t alert,
                               enum receiver receiver);
 
-/* Returns true if a message resolves an alert, and that is certainly not a repeated end. */
-bool model_ends_incident(const struct judge *judge, const struct message *message, size_t alert);
+/* Returns the periods in which a sender may refute an end of the alert for an acknowledgement or
+ * for steps from given_ms. It has renewed a firing from before that time since a possible end. */
+struct periods model_may_refute(const struct judge *judge, size_t alert, int64_t given_ms);
+
+/* Returns the period in which the first firing of an alert certainly refutes every end. */
+struct period model_refutes_ends(const struct judge *judge, size_t alert);
+
+/* Returns true if a message resolves an alert, and no sender can refute that end in a period. */
+bool model_ends_incident(const struct judge *judge, const struct message *message, size_t alert,
+                         struct period during);
 
 /* Returns the alerts of a group. */
 alert_set model_members(const struct judge *judge, size_t group);

@@ -10,7 +10,6 @@ static const struct known_fault {
     enum check check;
     uint64_t seed;
 } known_faults[] = {
-    { CHECK_KNOWN_RESUMED_STEPS, 0x8ade5c },
     { CHECK_KNOWN_BACKDATED_OUTCOME, 0x8ae4e9 },
 };
 

@@ -1,15 +1,16 @@
 /* Models how long an acknowledgement or an escalation lasts.
  *
- * Both end when a flush finds the alert resolved. An end between two flushes changes neither, nor
- * does one that a sender repeats while another reports the alert as firing. The judge does not see
+ * Both end when a flush finds the alert resolved, unless a Prometheus or a rule then renews a firing
+ * that began before them. An end between two flushes changes neither. The judge does not see
  * flushes, so it infers them from the attempts to notify and from the group's interval. */
 #include "judge.h"
 
-bool model_ends_incident(const struct judge *judge, const struct message *message, size_t alert)
+bool model_ends_incident(const struct judge *judge, const struct message *message, size_t alert,
+                         struct period during)
 {
     return lists_resolved(message, alert) &&
-           !periods_overlap(judge->replicas[message->node].alerts[alert].may_repeat_end,
-                            model_earliest_flush_ms(judge, message), message->sent_ms);
+           !periods_overlap(model_may_refute(judge, alert, message->sent_ms), during.start,
+                            during.end);
 }
 
 /* Returns true if a gap in an alert's firing certainly lies between two flushes of its group, so
@@ -49,9 +50,9 @@ static struct periods incident_continues(const struct judge *judge, size_t alert
     struct periods gaps = { 0 }, breaks = periods_of(arena, LONG_AGO, 0);
     FOR_EACH_REPLICA (judge, node) {
         const struct alert_model *model = &judge->replicas[node].alerts[alert];
-        const struct periods open = periods_or(arena, model->unresolved, model->must_continue);
-        gaps = periods_or(arena, gaps,
-                          periods_without(arena, judge->history->machines[node].running, open));
+        gaps = periods_or(
+            arena, gaps,
+            periods_without(arena, judge->history->machines[node].running, model->unresolved));
     }
 
     /* A flush can find the end in a gap, when it sends a new end, and after a wrong clock. */
@@ -61,11 +62,11 @@ static struct periods incident_continues(const struct judge *judge, size_t alert
     for (enum receiver receiver = 0; receiver < RECEIVERS; receiver++)
         FOR_EACH (message,
                   judge->history->groups[judge->history->alerts[alert].group].messages[receiver])
-            if (lists_resolved(message, alert) &&
-                !periods_cover(judge->replicas[message->node].alerts[alert].must_continue,
-                               model_earliest_flush_ms(judge, message), message->sent_ms))
+            if (lists_resolved(message, alert))
                 periods_add(arena, &breaks, model_earliest_flush_ms(judge, message),
                             message->sent_ms + judge->scenario->receiver_latency_ms);
+    const struct period refuted = model_refutes_ends(judge, alert);
+    breaks = periods_without(arena, breaks, periods_of(arena, refuted.start, refuted.end));
     periods_add(arena, &breaks, periods_next(judge->wrong_clock, 0).start, NEVER);
     return periods_not(arena, breaks);
 }
@@ -85,9 +86,8 @@ static struct periods ack_ended(const struct judge *judge, size_t node, size_t a
     FOR_EACH (message, judge->history->groups[group].messages[RECEIVER_PAGER]) {
         const struct period firing =
             periods_next(judge->replicas[message->node].alerts[alert].must_fire, created_ms);
-        if (!model_ends_incident(judge, message, alert) ||
-            model_earliest_flush_ms(judge, message) <=
-                later(firing.start, created_ms + PROPAGATION_MS))
+        if (!lists_resolved(message, alert) || model_earliest_flush_ms(judge, message) <=
+                                                   later(firing.start, created_ms + PROPAGATION_MS))
             continue;
         const struct period known =
             model_has_write(judge, WRITE_REPORT, message->node, message->confirmed_ms, node);
@@ -106,7 +106,7 @@ static struct periods ack_ended(const struct judge *judge, size_t node, size_t a
         const struct period known = model_has_write(judge, WRITE_REPORT, node, flush_ms, node);
         periods_add(arena, &result, known.start, known.end);
     }
-    return result;
+    return periods_without(arena, result, model_may_refute(judge, alert, created_ms + RACE_MS));
 }
 
 /* Adds the periods in which an acknowledgement may and must apply to its alerts on a replica. */

@@ -143,20 +143,6 @@ static int64_t earliest_override_ms(const struct judge *judge, const struct repo
     return result_ms;
 }
 
-/* Returns the earliest time at which a resolution may end the incident of a firing report. One that
- * only repeats an earlier end does not, for as long as the report is unexpired. */
-static int64_t earliest_new_end_ms(const struct judge *judge, const struct report *report)
-{
-    const struct alert_history *alert = &judge->history->alerts[report->alert];
-    const int64_t limit_ms = alert->source == SOURCE_RULES
-                                 ? report->sent_ms + 2 * judge->scenario->evaluation_ms
-                                 : NEVER;
-    FOR_EACH (resolution, alert->reports)
-        if (is_resolution(resolution) && resolution->changed_ms + RACE_MS >= report->sent_ms)
-            return earlier(limit_ms, resolution->sent_ms);
-    return limit_ms;
-}
-
 /* Adds the periods in which a firing report certainly makes its alert fire on a replica. They last
  * while the replica must have the report, the problem really exists, and endsAt has not passed. */
 static void add_certain_firing(struct judge *judge, const struct report *report, size_t node)
@@ -184,10 +170,6 @@ static void add_certain_firing(struct judge *judge, const struct report *report,
 
     periods_add(judge->arena, &model->must_fire, known.start,
                 earlier(end_ms, earliest_override_ms(judge, report, node)));
-    if (report->sender &&
-        !model_has_fault(judge, PAUSES | BIT(FAULT_STARVATION), report->sent_ms, known.start))
-        periods_add(judge->arena, &model->must_continue, known.start,
-                    earlier(end_ms, earliest_new_end_ms(judge, report)));
 }
 
 /* Returns the latest time at which a replica treats an expired report as resolved. That is normally
@@ -326,14 +308,6 @@ static void add_possible_firing(struct judge *judge, const struct report *report
         expiry_ms + later(scenario->lifetime_ms, scenario->resolve_timeout_ms);
     periods_add(judge->arena, &model->may_be_stale, inhibits_until_ms,
                 earlier(unresolved_until_ms, later(limit_ms, orphan_limit_ms)));
-
-    /* While this report fires, a sender may still re-send the resolution of another, earlier
-     * firing. */
-    FOR_EACH (end, alert->reports)
-        if (end->state == REPORT_RESOLVED && end->sent_ms < fires_until_ms &&
-            end->changed_ms <= received.last_ms && !is_same_firing(report, end) &&
-            receipts_in_cluster(judge, end).last_ms + RACE_MS >= report->sent_ms)
-            periods_add(judge->arena, &model->may_repeat_end, end->sent_ms, fires_until_ms);
 }
 
 /* An outage of all replicas does not resolve an alert. Its copy fires or is stale for one lifetime
@@ -409,6 +383,91 @@ static void model_reports(struct judge *judge, size_t alert)
     }
     FOR_EACH_REPLICA (judge, node)
         add_firing_on_peers(judge, node, alert);
+}
+
+/* ---- Refuted ends ---- */
+
+/* Returns true if a flush may have found the alert ended between the start of a firing and the
+ * receipt of one of its reports. */
+static bool may_follow_end(const struct judge *judge, const struct report *report)
+{
+    const struct alert_history *alert = &judge->history->alerts[report->alert];
+    const int64_t received_ms = receipts_in_cluster(judge, report).last_ms;
+    FOR_EACH (end, alert->reports)
+        if (is_resolution(end) && end->changed_ms <= received_ms + RACE_MS &&
+            receipts_in_cluster(judge, end).last_ms + RACE_MS >= report->starts_ms)
+            return true;
+
+    /* An expiry ends the alert too. */
+    FOR_EACH_REPLICA (judge, node) {
+        const struct periods unresolved = judge->replicas[node].alerts[report->alert].unresolved;
+        if (periods_next(unresolved, report->starts_ms).end <= received_ms)
+            return true;
+    }
+    return false;
+}
+
+struct periods model_may_refute(const struct judge *judge, size_t alert, int64_t given_ms)
+{
+    const struct alert_history *history = &judge->history->alerts[alert];
+    struct periods result = { 0 };
+    FOR_EACH (report, history->reports) {
+        const struct receipt_times received = receipts_in_cluster(judge, report);
+        if (report->state != REPORT_FIRING || !report->sender || received.last_ms < given_ms ||
+            report->starts_ms > given_ms || !may_follow_end(judge, report))
+            continue;
+
+        /* It counts until it expires, or until every replica has the resolution of its firing. */
+        int64_t until_ms = report->ends_ms + RACE_MS;
+        FOR_EACH (end, history->reports) {
+            if (end <= report || end->state != REPORT_RESOLVED || !is_same_firing(report, end))
+                continue;
+            int64_t known_ms = LONG_AGO;
+            FOR_EACH_REPLICA (judge, node) {
+                const struct period known = period_with_report(judge, end, node);
+                known_ms = later(known_ms, known.end < until_ms ? NEVER : known.start);
+            }
+            until_ms = earlier(until_ms, known_ms);
+        }
+        periods_add(judge->arena, &result, received.first_ms, until_ms);
+    }
+    return result;
+}
+
+/* Only the first firing is certainly older than all steps and acknowledgements of its alert. The
+ * period ends when another firing follows a resolution before the next renewal, because a flush can
+ * then start the steps again. */
+struct period model_refutes_ends(const struct judge *judge, size_t alert)
+{
+    const struct alert_history *history = &judge->history->alerts[alert];
+    const struct report *first = NULL, *renewal = NULL;
+    int64_t disputed_ms = LONG_AGO;
+    FOR_EACH (report, history->reports) {
+        if (!first && report->state != REPORT_FIRING)
+            continue;
+        if (!first)
+            first = renewal = report;
+
+        const bool is_disputed = renewal->sent_ms <= disputed_ms + PROPAGATION_MS;
+        if (!is_same_firing(first, report)) {
+            if (report->state == REPORT_FIRING && is_disputed)
+                break;
+            if (is_resolution(report))
+                disputed_ms = report->sent_ms;
+        } else if (report->state != REPORT_FIRING || report->sent_ms > renewal->ends_ms) {
+            break;
+        } else if (report->sent_ms > disputed_ms + PROPAGATION_MS) {
+            renewal = report;
+        } else {
+            break; /* The replicas may have the renewal and the resolution in either order. */
+        }
+    }
+
+    if (!first || !first->sender || judge->scenario->pair_is_split ||
+        !model_is_fault_free_except(judge, BIT(FAULT_SCRAPE_FAILURE), first->sent_ms,
+                                    renewal->sent_ms))
+        return NO_PERIOD;
+    return (struct period){ first->sent_ms, renewal->sent_ms };
 }
 
 /* ---- Heartbeats ---- */

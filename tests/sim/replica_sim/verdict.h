@@ -32,7 +32,6 @@ enum check {
     CHECK_WRONG_OUTCOME,
 
     /* These are the faults of known_faults.h. */
-    CHECK_KNOWN_RESUMED_STEPS,
     CHECK_KNOWN_BACKDATED_OUTCOME,
 
     /* The remaining checks find unwanted notifications that faults can cause. */
@@ -58,7 +57,7 @@ static inline bool check_is_unwanted(enum check check)
 
 static inline bool check_is_known_fault(enum check check)
 {
-    return check >= CHECK_KNOWN_RESUMED_STEPS && !check_is_unwanted(check);
+    return check >= CHECK_KNOWN_BACKDATED_OUTCOME && !check_is_unwanted(check);
 }
 
 static inline bool check_is_duplicate(enum check check)
