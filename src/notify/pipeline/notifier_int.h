@@ -198,7 +198,7 @@ struct delivery {
 
     /* The enum alert_state of each alert of the flush as it was last read, and as it is sent. See
      * notify_state_seen(). They are NULL if the flush's states apply. */
-    const uint8_t *read_states;
+    uint8_t *read_states;
     const uint8_t *states;
     struct wire_time read_at;
     struct notification *notification; /* NULL until deduplication has found something to send. */

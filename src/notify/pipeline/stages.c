@@ -477,7 +477,10 @@ static bool passes_muting(struct stage_call *call, struct notify_flush *flush,
 static void read_alerts_again(struct stage_call *call, struct delivery *delivery)
 {
     struct notify_flush *flush = delivery->flush;
-    uint8_t *states = arena_alloc(&flush->arena, flush->alerts_count);
+    uint8_t *states = delivery->read_states;
+    if (!states)
+        states = arena_alloc(&flush->arena, flush->alerts_count);
+
     for (size_t i = 0; i < flush->alerts_count; i++) {
         struct notify_alert *alert = &flush->alerts[i];
         const enum alert_state before = read_state(delivery, i);
@@ -816,18 +819,16 @@ static enum notify_reason decide(struct stage_call *call, struct delivery *deliv
     enum notify_reason reason = find_news(call, delivery, has_entry, entry);
 
     /* The states may be older than a peer's notification and contradict it, so they are read again
-     * before they are sent. The delivery lacks the alerts that have joined the group since, so that
-     * must not make it resolve the group: it needs news of its own, and a page stays a page. */
+     * before they are sent. The delivery lacks the alerts that have joined the group since. Only a
+     * flush that has read the group as resolved may therefore report that. */
     if (reason != NOTIFY_REASON_NONE && (overtaken || delivery->needs_refresh)) {
-        const uint8_t *states_before = delivery->read_states;
         const bool was_page = delivery->hashes->firing_count > 0;
         read_alerts_again(call, delivery);
         rebuild_lists(call, delivery, entry);
         reason = find_news(call, delivery, has_entry, entry);
         if (overtaken && was_page && reason == NOTIFY_REASON_ALL_RESOLVED) {
-            delivery->read_states = states_before;
-            rebuild_lists(call, delivery, entry);
-            reason = find_news(call, delivery, has_entry, entry);
+            notify_hold_open_alerts(call, delivery);
+            reason = NOTIFY_REASON_NONE;
         }
     }
     delivery->needs_refresh = false;

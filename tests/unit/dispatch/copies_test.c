@@ -816,7 +816,7 @@ static void page_of_a_peer_does_not_resolve_a_firing_group(void **state)
 }
 
 /* The peer's page lacks c, so the delivery continues. All of its alerts have ended by then, but b
- * fires. As in Alertmanager, it sends what its flush has read. */
+ * fires. As in Alertmanager, their resolution waits for the next flush. */
 static void page_of_a_peer_does_not_turn_a_page_into_a_resolution(void **state)
 {
     (void)state;
@@ -834,8 +834,7 @@ static void page_of_a_peer_does_not_turn_a_page_into_a_resolution(void **state)
     PEER_NOTIFIES(.group_key = "{}:{}", .firing = { "name=a" });
     run_until("6m");
 
-    EXPECT_NEW_NOTIFICATIONS({ .firing = "a, c" },
-                             { .at = "5m10s", .firing = "b", .resolved = "a, c" });
+    EXPECT_NEW_NOTIFICATIONS({ .at = "5m10s", .firing = "b", .resolved = "a, c" });
 }
 
 enum muting { NOT_MUTED, SILENCED, INHIBITED };
