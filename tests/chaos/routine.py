@@ -95,8 +95,7 @@ class RoutineCase(Case):
 
     def awaits_inhibitor(self, moment):
         """Returns whether the alert began after a restart, and its inhibitor may not have been
-        reported again by a moment. A page is then a known violation, and a restarted Alertmanager
-        sends it too.
+        reported again by a moment. A restarted Alertmanager then pages too.
         """
         since = moment - self.schedule.renewal_s
         noticed_by = min(self.start + self.subject.wait + self.subject.slack, moment)
@@ -144,8 +143,8 @@ class RoutineCase(Case):
 
     def check_false_step(self, own, other):
         """A step is false after an acknowledgement, or before its time in a new incident. A resolution
-        that was sent while the senders could still disagree may leave the old steps running, which
-        is a known violation.
+        that was sent while the senders could still disagree may be refuted, which leaves the old
+        steps running.
         """
         steps = self.changes_to(own, "firing", "manager") if self.channel == "pager" else []
         acks = self.times(own, "acknowledged", self.start, self.end, "ack")

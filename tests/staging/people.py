@@ -114,7 +114,7 @@ def acknowledge_before_missed_scrapes(deployment, rng):
     if steady.escalated:
         judge.fail("false escalation", "the alert was acknowledged", steady)
     if flapping.escalated_without_flap and flapping.paged_while_disputed:
-        # docs/concepts/guarantees.md lists this violation.
+        # docs/guides/escalation.md lists this case.
         judge.count("expected failures", "a shifted flush ends an acknowledgement")
     elif flapping.escalated_without_flap:
         judge.fail("false escalation", "the alert was acknowledged and did not flap", flapping)
