@@ -37,17 +37,22 @@ struct str send_link(struct send_render *render, struct str text)
 
 /* ---- Severities and priorities ---- */
 
-/* Returns the index of the level that a rendered value names, or levels.n. */
+/* Returns the index of the level that a rendered value names or that fits its severity, or
+ * levels.n. */
 static size_t find_level(struct str_list levels, struct str value)
 {
     value = str_trim(value);
-    if (severity_rank(value) == SEVERITY_NONE)
-        return levels.n - 1;
+    for (size_t i = 0; i < levels.n; i++)
+        if (str_eq_nocase(levels.v[i], value))
+            return i;
 
-    size_t index = 0;
-    while (index < levels.n && !str_eq_nocase(levels.v[index], value))
-        index++;
-    return index;
+    static const size_t indexes[] = { [SEVERITY_CRITICAL] = 0,
+                                      [SEVERITY_ERROR] = 1,
+                                      [SEVERITY_WARNING] = 2,
+                                      [SEVERITY_INFO] = 3,
+                                      [SEVERITY_NONE] = 4 };
+    const enum severity severity = severity_rank(value);
+    return severity == SEVERITY_UNKNOWN ? levels.n : min_size(indexes[severity], levels.n - 1);
 }
 
 /* A lower result is more severe. Resolved alerts follow all firing ones. */

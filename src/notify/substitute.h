@@ -25,8 +25,9 @@ struct str send_short_text(struct send_render *render, struct str text, size_t r
 struct str send_link(struct send_render *render, struct str text);
 
 /* Renders a severity or priority like send_text(). `levels` has the values that the service
- * accepts, the most urgent first. A substitute renders any other value again for the most severe
- * alert, and returns `fallback` if that is invalid too. "none" stands for the last level. */
+ * accepts, the most urgent first. In a substitute, the words that severity_rank() knows stand for
+ * the levels in that order. Any other value is rendered again for the most severe alert, and the
+ * result is `fallback` if that is invalid too. */
 struct str send_level(struct send_render *render, struct str text, struct str_list levels,
                       struct str fallback);
 

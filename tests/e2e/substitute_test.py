@@ -329,7 +329,9 @@ def test_invalid_level_follows_the_most_severe_alert():
     # The severity and priority of each alert, and those of the group's messages.
     cases = {
         "Lowest": ([("none", "none")], ("info", "P5")),
-        "Unknown": ([("page", "urgent"), ("info", "P5")], ("error", None)),
+        "Unknown": ([("sev1", "urgent"), ("info", "P5")], ("error", None)),
+        "Minor": ([("low", "low")], ("info", "P4")),
+        "Mixed": ([("page", "high"), ("medium", "medium")], ("critical", "P2")),
         "Tied": ([("Warning", "P4"), ("Warning", "P2")], ("warning", "P2")),
     }
     services = Services(("pagerduty", {"severity": SEVERITY}), ("opsgenie", {"priority": PRIORITY}))
