@@ -85,6 +85,8 @@ struct attempt_state {
     bool may_substitute;    /* A substitute is allowed, and none has been rendered. */
     bool skipped_request;   /* The substitute took the place of a request that was ready. */
     struct str rejected_recipients, rejection; /* See struct smtp_result. */
+    bool has_refusal;                          /* Likewise, for the last SMTP session. */
+    struct smtp_job rendered_job;              /* The job of that session, with its recipients. */
 };
 
 /* An attempt, until its result is reported. */
@@ -279,6 +281,18 @@ static enum err_cause cause_of_failure(const struct send_attempt *send, const st
     return err->cause == ERR_CAUSE_NONE && has_template_error ? ERR_CAUSE_TEMPLATE : err->cause;
 }
 
+/* Returns notify_result.settled_recipients for an email that was sent without some recipients. */
+static struct str list_settled_recipients(struct active_attempt *attempt)
+{
+    const struct smtp_job *job = &attempt->state->rendered_job;
+    struct buf lines = { 0 };
+    buf_str(&lines, attempt->spec.recipients.settled);
+    for (size_t i = 0; i < job->to_count; i++)
+        if (!job->skipped_refusals[i])
+            buf_printf(&lines, "%.*s\n", STR_ARG(job->to[i]));
+    return arena_str_take(&attempt->arena, &lines);
+}
+
 static void report_result(struct active_attempt *attempt, enum send_outcome outcome,
                           const struct send_error *why, double seconds)
 {
@@ -302,12 +316,15 @@ static void report_result(struct active_attempt *attempt, enum send_outcome outc
         .cause = cause_of_failure(&attempt->state->send, &why->err),
         .http_status = why->err.http_status,
         .rejected_recipients = attempt->state->rejected_recipients,
+        .has_refusal = attempt->state->has_refusal,
         .data = attempt->state->send.data,
         .data_count = attempt->state->send.data_count,
         .seconds = seconds,
         .requests = attempt->state->requests,
         .is_unanswered = outcome != SEND_DONE && attempt->state->may_have_arrived,
     };
+    if (outcome == SEND_DONE && result.has_refusal)
+        result.settled_recipients = list_settled_recipients(attempt);
     attempt->io->options.result(attempt->io->options.arg, &result);
 }
 
@@ -469,6 +486,7 @@ static void smtp_done(void *arg, const struct smtp_result *result)
     struct send_response *response = ARENA_NEW(&attempt->arena, struct send_response);
     attempt->state->in_call = false;
     attempt->state->may_have_arrived |= result->is_unanswered;
+    attempt->state->has_refusal = result->has_refusal;
     if (result->delivered) {
         attempt->state->rejected_recipients = arena_str(&attempt->arena, str_c(result->rejected));
         attempt->state->rejection = arena_str(&attempt->arena, str_c(result->rejection));
@@ -506,6 +524,27 @@ static void report_step(struct active_attempt *attempt, struct notify_step step)
         options->stepped(options->arg, attempt->spec.id, step);
 }
 
+/* Applies notify_attempt.recipients to a rendered email. A test reports all refused recipients. */
+static void select_recipients(struct active_attempt *attempt, struct smtp_job *job)
+{
+    struct map settled = { 0 };
+    for (struct str rest = attempt->spec.recipients.settled, line; str_split(&rest, '\n', &line);)
+        map_put(&settled, line, attempt);
+
+    struct str *to = arena_alloc_array(&attempt->arena, job->to_count, sizeof *to);
+    size_t count = 0;
+    for (size_t i = 0; i < job->to_count; i++)
+        if (!map_get(&settled, job->to[i]))
+            to[count++] = job->to[i];
+    map_deinit(&settled);
+
+    job->to = to;
+    job->to_count = count;
+    if (attempt->spec.recipients.skips_refused || attempt->report)
+        job->skipped_refusals = arena_alloc_array(&attempt->arena, count, sizeof(bool));
+    attempt->state->rendered_job = *job;
+}
+
 /* Called when an email gets an SMTP session. */
 static bool render_email(void *arg, struct smtp_job *job, struct err *err)
 {
@@ -523,6 +562,8 @@ static bool render_email(void *arg, struct smtp_job *job, struct err *err)
         if (!ok)
             choose_message(attempt, CHOICE_CONFIGURED);
     }
+    if (ok)
+        select_recipients(attempt, job);
     report_step(attempt, (struct notify_step){ 0 });
     on_request_started(attempt);
     return ok;
@@ -681,7 +722,7 @@ static bool may_reject_style(const struct active_attempt *attempt,
                              const struct send_request *request,
                              const struct send_response *response, enum send_reason reason)
 {
-    if (!attempt->state->send.message)
+    if (!attempt->state->send.message || attempt->state->has_refusal)
         return false;
     if (is_client_error(response, reason))
         return true;

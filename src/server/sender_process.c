@@ -172,7 +172,8 @@ static void begin_attempt(struct sender_process *sender, struct sender_request r
                                             .receiver = receiver,
                                             .integration = &receiver->v[request.integration],
                                             .deadline = request.deadline,
-                                            .number = request.number };
+                                            .number = request.number,
+                                            .recipients = request.recipients };
 
     /* If the attempt crashes the process, the pool must know that it had begun. */
     queue_progress(sender, request.id, TASK_BEGUN, /*cpu_us=*/0);

@@ -12,7 +12,8 @@ USER, PASSWORD, SECRET = "am", "pa ss", "cram secret"
 class SmtpServer:
     """An SMTP server that advertises `mechanisms` verbatim. `tls` enables STARTTLS, or implicit TLS
     if `implicit` is set. `reject` maps an SMTP command to an error reply. It also rejects the
-    addresses in `unknown`, and a message of more than `size_max` bytes.
+    addresses in `unknown`, and a message of more than `size_max` bytes. It denies relaying if
+    `refuses(hello, address)` is true.
     """
 
     def __init__(
@@ -29,6 +30,7 @@ class SmtpServer:
         self.implicit = implicit
         self.reject = reject or {}
         self.unknown, self.size_max = [], size_max
+        self.refuses = lambda hello, address: False
         self.extensions = list(extensions)
         self.mails, self.sessions = [], []
         ready = threading.Event()
@@ -97,7 +99,9 @@ class SmtpServer:
                 state["from"] = rest
                 await send_line("250 ok")
             elif verb == "RCPT" and rest[len("TO:<") : -1] in self.unknown:
-                await send_line("550 no such user")
+                await send_line("550 5.1.1 no such user")
+            elif verb == "RCPT" and self.refuses(state["hello"], rest[len("TO:<") : -1]):
+                await send_line("554 5.7.1 relay access denied")
             elif verb == "RCPT":
                 state["to"].append(rest)
                 await send_line("250 ok")

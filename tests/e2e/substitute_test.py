@@ -459,7 +459,7 @@ def test_rejected_recipients_raise_an_alert_and_do_not_stop_the_others():
 
     wait_for("both addresses", lambda: all(a in str(builtin()) for a in services.smtp.unknown))
     services.wait(0, "TocsinRecipientRejected")
-    assert "gone@example.org (550 no such user)" in str(statuses(server, "warning"))
+    assert "gone@example.org (550 5.1.1 no such user)" in str(statuses(server, "warning"))
     assert total(server, "alertmanager_notifications_failed_total") >= 2
     code, out, _ = send_test(server)
     assert code == 1 and "rejected recipients gone@example.org" in out
@@ -468,3 +468,41 @@ def test_rejected_recipients_raise_an_alert_and_do_not_stop_the_others():
     wait_for("the end of the alert", lambda: not builtin(), deadline=40, every=0.5)
     for row in (0, 1):
         assert sum("Down" in subject for subject, _ in services.messages(row)) == 1
+
+
+def refusing_services(refuses):
+    """Returns services with one email to a team and to a pager, and a function that counts the
+    mails of both. `refuses(hello)` decides whether the server denies relaying to the pager.
+    """
+    addresses = ["team@example.org", "pager@example.net"]
+    services = Services(("email", {"to": "gone@example.org, " + ", ".join(addresses)}))
+    services.smtp.unknown = ["gone@example.org"]
+    services.smtp.refuses = lambda hello, address: address == addresses[1] and refuses(hello)
+
+    def counts():
+        return [sum(f"TO:<{a}>" in mail["to"] for mail in services.smtp.mails) for a in addresses]
+
+    return services, counts
+
+
+def test_brief_refusal_delays_the_mail_to_all_recipients():
+    services, counts = refusing_services(lambda hello: len(services.smtp.sessions) < 3)
+    server = Server(services.config())
+    post_alerts(server.port, *outage(1))
+    wait_for("the mail", lambda: services.smtp.mails, deadline=20)
+    assert counts() == [1, 1]
+
+
+def test_refused_recipient_is_retried_alone_after_a_reload():
+    """The flush lasts ten seconds, so the team gets its mail after five."""
+    services, counts = refusing_services(lambda hello: hello != "allowed")
+    server = Server(services.config(interval="10s"))
+    post_alerts(server.port, *outage(1))
+    wait_for("the mail to the team", lambda: counts() == [1, 0], deadline=20, every=0.05)
+
+    services.rows[0][1]["hello"] = "allowed"
+    server.reload(services.config(interval="10s"))
+    wait_for("the mail to the pager", lambda: counts() == [1, 1])
+    wait_for("the timeline", lambda: ", late to" in ctl(server, "alert", "why", "Down").stdout)
+    assert "pager@example.net (554 5.7.1" in ctl(server, "alert", "why", "Down").stdout
+    assert total(server, "alertmanager_notifications_failed_total") == 1

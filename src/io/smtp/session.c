@@ -258,6 +258,8 @@ static void mask_credentials(struct smtp_session *session)
 
 static void fail_with_reply(struct smtp_session *session, struct buf *out)
 {
+    if (session->state != SMTP_RCPT)
+        session->result.has_refusal = false;
     mask_credentials(session);
     struct buf reason = { 0 };
     buf_printf(&reason, "%d %.*s", session->code, STR_ARG(buf_view(&session->reply)));
@@ -268,9 +270,33 @@ static void fail_with_reply(struct smtp_session *session, struct buf *out)
     send_quit(session, out);
 }
 
-/* Continues without a recipient that was rejected permanently, unless none remains. */
-static void skip_recipient(struct smtp_session *session, struct buf *out)
+/* Returns true if the first enhanced status code of a reply says that the address does not exist
+ * (RFC 3463, section 3.2; RFC 7505, section 4.1). The code 550 alone can also deny relaying. */
+static bool reports_unknown_address(struct str reply)
 {
+    static const char *const statuses[] = { "5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10", NULL };
+    for (struct str line; str_split(&reply, '\n', &line);) {
+        line = str_trim(line);
+        if (str_starts(line, STR("5.")) || str_starts(line, STR("4.")))
+            return str_is_one_of(str_sub(line, 0, str_find_byte(line, ' ')), statuses);
+    }
+    return false;
+}
+
+/* Handles a 5xx reply to RCPT. The session continues without the recipient, unless none remains or
+ * the job does not allow that. */
+static void handle_rejected_recipient(struct smtp_session *session, struct buf *out)
+{
+    const bool had_refusal = session->result.has_refusal;
+    if (!reports_unknown_address(buf_view(&session->reply))) {
+        session->result.has_refusal = true;
+        if (!session->job->skipped_refusals) {
+            fail_with_reply(session, out);
+            return;
+        }
+        session->job->skipped_refusals[session->recipients - 1] = true;
+    }
+
     session->rejected_recipients++;
     if (session->rejected_recipients == session->job->to_count) {
         fail_with_reply(session, out);
@@ -281,7 +307,7 @@ static void skip_recipient(struct smtp_session *session, struct buf *out)
     const size_t used = strlen(result->rejected);
     snprintf(result->rejected + used, sizeof result->rejected - used, "%s%.*s", used ? ", " : "",
              STR_ARG(session->job->to[session->recipients - 1]));
-    if (used == 0) {
+    if (used == 0 || result->has_refusal != had_refusal) {
         mask_credentials(session);
         snprintf(result->rejection, sizeof result->rejection, "%d %.*s", session->code,
                  STR_ARG(buf_view(&session->reply)));
@@ -324,7 +350,7 @@ static void handle_reply(struct smtp_session *session, struct buf *out)
     } else if ((state == SMTP_MAIL || state == SMTP_RCPT) && is_accepted) {
         send_recipient_or_data(session, out);
     } else if (state == SMTP_RCPT && session->code / 100 == 5) {
-        skip_recipient(session, out);
+        handle_rejected_recipient(session, out);
     } else if (state == SMTP_DATA && session->code == REPLY_SEND_MESSAGE) {
         session->state = SMTP_MESSAGE;
         session->result.is_unanswered = true;

@@ -27,6 +27,11 @@ struct smtp_job {          /* borrowed until the delivery is over */
     const struct str *to;  /* bare addresses */
     size_t to_count;
 
+    /* A recipient is "refused" by a 5xx reply that does not say that the address does not exist.
+     * If this is NULL, a refusal fails the delivery. Otherwise the recipient is skipped, and its
+     * element of these to_count flags is set. */
+    bool *skipped_refusals;
+
     /* The headers and body, without dot-stuffing. */
     struct str message;
 
@@ -40,10 +45,12 @@ struct smtp_result {
     bool is_unanswered; /* The message was being sent, and no reply has followed. */
     bool retry;         /* Another attempt might succeed. */
     bool is_too_large;  /* The server refused the size of the message. */
+    bool has_refusal;   /* It has failed at a refused recipient, or has skipped one. */
     struct err err;
 
-    /* The recipients that the server rejected permanently, separated by commas, and its reply to
-     * the first. Both are NUL-terminated and may be truncated. `delivered` refers to the others. */
+    /* The recipients that were skipped, separated by commas, and the server's reply to the first
+     * refused one, or else to the first. Both are NUL-terminated and may be truncated.
+     * `delivered` refers to the others. */
     char rejected[512], rejection[128];
 };
 

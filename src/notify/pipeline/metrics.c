@@ -108,10 +108,11 @@ static void create_series(struct notifier *notifier, struct str name, struct str
         failure_counter(notifier, name, receiver, i);
 }
 
-void notifier_configure(struct notifier *notifier, const struct notify_receivers *receivers)
+void notifier_configure(struct notifier *notifier, struct notify_receivers *receivers)
 {
     bool named = notifier->options.receiver_names_in_metrics;
     notify_load_reset_all(notifier);
+    notify_follow_ups_configure(notifier, receivers);
     notify_wake_all(notifier);
 
     if (named) {
@@ -158,17 +159,13 @@ void notify_count_failed(struct notifier *notifier, const struct delivery *deliv
                           delivery->flush->receiver->name, reason, 1);
 }
 
-void notify_count_attempt(struct notifier *notifier, const struct delivery *delivery,
-                          const struct notify_result *result)
+void notify_count_attempt(struct notifier *notifier, struct str integration, struct str receiver,
+                          const struct notify_result *result, bool is_failure)
 {
-    const struct str label_values[] = { str_c(delivery->integration->name),
-                                        delivery->flush->receiver->name };
+    const struct str label_values[] = { integration, receiver };
     counter_add(metric_vec_counter(notifier->stats.requests, label_values),
                 result->requests ? result->requests : 1);
-
-    /* An attempt that was cancelled in favour of another is no failure, unless it had stalled. */
-    if (result->outcome != SEND_DONE &&
-        (delivery->attempt.stalled || !delivery->attempt.superseded))
+    if (is_failure)
         counter_add(metric_vec_counter(notifier->stats.requests_failed, label_values), 1);
     histogram_observe(metric_vec_histogram(notifier->stats.latency, label_values), result->seconds);
 }

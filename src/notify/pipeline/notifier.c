@@ -24,6 +24,11 @@ static const struct backoff RETRY_BACKOFF = {
     .first_ms = 500, .max_ms = 60000, .factor = 1.5, .jitter = 0.5
 };
 
+int64_t notify_backoff_ms(struct notifier *notifier, uint32_t backoffs)
+{
+    return backoff_delay_ms(&RETRY_BACKOFF, backoffs, notifier->rng);
+}
+
 /* ---- Effects ---- */
 
 void notify_out_init(struct notify_out *out)
@@ -53,8 +58,7 @@ struct notify_effect *notify_out_add(struct notify_out *out, enum notify_effect_
     return effect;
 }
 
-/* Fills in the alert counts of a notice and lists the first NOTIFY_LISTED_MAX alerts. */
-static void list_alerts(struct notify_notice *notice, struct arena *arena,
+void notify_list_alerts(struct notify_notice *notice, struct arena *arena,
                         const struct notification *notification, uint64_t alerts_max)
 {
     size_t sent = alerts_max && alerts_max < notification->alerts_count
@@ -97,8 +101,8 @@ void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
                                 ? delivery->notification->alerts_count
                                 : flush->unmuted_count; /* Excludes muted alerts. */
     if (delivery->notification)
-        list_alerts(&effect->notice, &out->arena, delivery->notification,
-                    delivery->integration->alerts_max);
+        notify_list_alerts(&effect->notice, &out->arena, delivery->notification,
+                           delivery->integration->alerts_max);
 }
 
 struct notify_receivers *notify_receivers_retain(struct notify_receivers *receivers)
@@ -319,6 +323,8 @@ void notifier_free(struct notifier *notifier)
 
     nflog_on_merge(notifier->log, NULL, NULL);
     notify_turn_deinit(&notifier->order);
+    notify_follow_ups_stop(notifier, /*out=*/NULL);
+    timer_heap_deinit(&notifier->follow_up_timers);
 
     map64_deinit(&notifier->by_attempt);
     map64_deinit(&notifier->by_key);
@@ -530,6 +536,7 @@ static void create_deliveries(struct notify_flush *flush, mono_ms now)
         delivery->hashes = &flush->hashes;
         delivery->read_at = flush->taken;
         delivery->needs_dedup = true;
+        delivery->skips_refused_from = MONO_NEVER;
         delivery->silences_checked_at = now;
         delivery->unmuted_count = flush->unmuted_count;
         delivery->turn.position = notifier->order.position;
@@ -733,6 +740,7 @@ void notifier_cancel_all(struct notifier *notifier, struct notify_out *out)
     const struct delivery *delivery;
     for (size_t i = 0; (delivery = map64_next(&notifier->by_attempt, &i)) != NULL;)
         notify_out_add(out, NOTIFY_CANCEL)->attempt.id = delivery->attempt.id;
+    notify_follow_ups_stop(notifier, out);
 }
 
 struct notify_flush *notifier_done(struct notifier *notifier)
@@ -884,8 +892,7 @@ static void schedule_retry(struct stage_call *call, struct delivery *delivery,
                            enum send_outcome outcome)
 {
     const mono_ms scheduled = notify_scheduled_time(delivery);
-    const int64_t backoff_ms =
-        backoff_delay_ms(&RETRY_BACKOFF, delivery->backoffs++, call->notifier->rng);
+    const int64_t backoff_ms = notify_backoff_ms(call->notifier, delivery->backoffs++);
     const mono_ms backoff_end = mono_add(call->now, backoff_ms);
 
     /* While attempts are slow, the waits for those of peers must not add up, so the retry keeps
@@ -994,6 +1001,7 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
 
     if (!repeats_at_once)
         schedule_retry(call, delivery, result->outcome);
+    notify_refusal_schedule(call, delivery, result);
     set_error(call, delivery, result->reason, result->error);
     notify_work_push(&call->notifier->deliveries, &delivery->work);
 }
@@ -1022,20 +1030,27 @@ static void record_notification_event(struct notifier *notifier, struct wire_tim
 void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wall,
                      const struct notify_result *result, struct notify_out *out)
 {
-    struct delivery *delivery = map64_remove(&notifier->by_attempt, result->attempt);
-    if (!delivery)
-        return;
-
-    ASSERT(delivery->attempt.id == result->attempt); /* E3 */
     size_t budget = SIZE_MAX;
     struct stage_call call = {
         .notifier = notifier, .now = now, .wall = wall, .budget = &budget, .out = out
     };
+    struct delivery *delivery = map64_remove(&notifier->by_attempt, result->attempt);
+    if (!delivery) {
+        notify_follow_up_result(&call, result);
+        return;
+    }
+
+    ASSERT(delivery->attempt.id == result->attempt); /* E3 */
     uint64_t key_hash = delivery->key_hash;
 
     notify_attempt_end(&call, delivery, result);
     gauge_set(&notifier->stats.in_flight, (double)notifier->by_attempt.count);
-    notify_count_attempt(notifier, delivery, result);
+
+    /* An attempt that was cancelled in favour of another is no failure, unless it had stalled. */
+    const bool is_failure = result->outcome != SEND_DONE &&
+                            (delivery->attempt.stalled || !delivery->attempt.superseded);
+    notify_count_attempt(notifier, str_c(delivery->integration->name),
+                         delivery->flush->receiver->name, result, is_failure);
 
     if (result->outcome == SEND_DONE) {
         delivery->data =
@@ -1050,6 +1065,8 @@ void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wa
         /* Alertmanager fails such an email, and existing alerting rules rely on that count. */
         if (result->rejected_recipients.n > 0)
             notify_count_failed(notifier, delivery, SEND_REASON_OTHER);
+        if (result->has_refusal)
+            notify_follow_up_start(&call, delivery, result);
         if (notifier->options.events)
             record_notification_event(notifier, wall, delivery);
 
@@ -1123,6 +1140,7 @@ void notifier_step(struct notifier *notifier, mono_ms now, struct wire_time wall
     run_queue(&call, &notifier->deliveries);
     run_queue(&call, &notifier->flushes);
     run_queue(&call, &notifier->deliveries);
+    notify_follow_ups_step(&call);
     notify_health_step(&call);
     notify_turn_step(&call);
 }
@@ -1146,6 +1164,7 @@ mono_ms notifier_deadline(const struct notifier *notifier)
     at = mono_min(at, timer_next(&notifier->stall_timers));
     at = mono_min(at, timer_next(&notifier->delivery_timers));
     at = mono_min(at, timer_next(&notifier->flush_timers));
+    at = mono_min(at, timer_next(&notifier->follow_up_timers));
     return mono_min(at, timer_next(&notifier->health_timers));
 }
 

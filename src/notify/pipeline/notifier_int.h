@@ -178,6 +178,7 @@ struct delivery {
     struct delivery_attempt attempt;
     mono_ms retry_at; /* The end of the backoff after a failure. */
     uint32_t backoffs;
+    mono_ms skips_refused_from; /* See refusals.c. It is MONO_NEVER before the first refusal. */
 
     struct integration_load *load;
 
@@ -311,6 +312,8 @@ struct notifier {
     struct map64 by_key;                    /* key_hash to the first delivery with that key. */
     struct map64 loads;                     /* Its key to struct integration_load. */
     struct map64 rejections;                /* Its rejected_key to struct integration_health. */
+    struct map64 follow_ups;                /* Its last attempt ID to struct follow_up. */
+    struct timer_heap follow_up_timers;
     uint64_t last_attempt;
     struct arena scratch; /* Reset before each step of a flush or delivery. */
     struct buf text;
@@ -368,6 +371,13 @@ size_t notify_list_event_alerts(const struct delivery *delivery, struct event_al
 void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
                    const struct notify_flush *flush, const struct delivery *delivery,
                    struct str err);
+
+/* Fills in the alert counts of a notice and lists the first NOTIFY_LISTED_MAX alerts. */
+void notify_list_alerts(struct notify_notice *notice, struct arena *arena,
+                        const struct notification *notification, uint64_t alerts_max);
+
+/* Returns the randomized delay before a retry that follows `backoffs` earlier ones. */
+int64_t notify_backoff_ms(struct notifier *notifier, uint32_t backoffs);
 
 /* Sorts v in ascending order in linear time, keeping duplicates. Allocates up to n words in
  * scratch. */
@@ -484,6 +494,29 @@ bool notify_attempt_was_early(const struct delivery *delivery);
  * NULL. It belongs to an abandoned flush or a sibling route. */
 struct delivery *notify_concurrent_attempt(const struct delivery *delivery);
 
+/* ---- Refused recipients of an email (refusals.c) ---- */
+
+/* Notes the refusal in a failed attempt, if it had one, and brings delivery->retry_at forward to
+ * the time from which refused recipients are skipped. */
+void notify_refusal_schedule(struct stage_call *call, struct delivery *delivery,
+                             const struct notify_result *result);
+
+/* Starts a follow-up after a successful attempt that has skipped refused recipients. */
+void notify_follow_up_start(struct stage_call *call, const struct delivery *delivery,
+                            const struct notify_result *result);
+
+/* Processes a result, if it belongs to a follow-up. */
+void notify_follow_up_result(struct stage_call *call, const struct notify_result *result);
+
+/* Starts the attempts that are due, and ends the follow-ups that are obsolete or out of time. */
+void notify_follow_ups_step(struct stage_call *call);
+
+/* Makes the later attempts of all follow-ups use a new configuration. */
+void notify_follow_ups_configure(struct notifier *notifier, struct notify_receivers *receivers);
+
+/* Frees all follow-ups. Unless out is NULL, it emits NOTIFY_CANCEL for their open attempts. */
+void notify_follow_ups_stop(struct notifier *notifier, struct notify_out *out);
+
 /* ---- Queues and rate limits (load.c) ---- */
 
 /* Set delivery->load, and give it up before the delivery is freed. */
@@ -531,7 +564,7 @@ void notify_count_failures(struct notifier *notifier, struct str integration, st
 void notify_count_notification(struct notifier *notifier, const struct delivery *delivery);
 void notify_count_failed(struct notifier *notifier, const struct delivery *delivery,
                          enum send_reason reason);
-void notify_count_attempt(struct notifier *notifier, const struct delivery *delivery,
-                          const struct notify_result *result);
+void notify_count_attempt(struct notifier *notifier, struct str integration, struct str receiver,
+                          const struct notify_result *result, bool is_failure);
 
 #endif

@@ -98,6 +98,15 @@ enum notify_schedule_state notify_schedule_at(struct notify_schedule schedule, s
 
 /* ---- Effects ---- */
 
+/* How an attempt to send an email treats its recipients. See refusals.c. */
+struct notify_recipients {
+    bool skips_refused; /* A refused recipient does not fail the attempt. */
+
+    /* The addresses to leave out, as in notify_result.settled_recipients. The text is valid as long
+     * as the notification. */
+    struct str settled;
+};
+
 /* An instruction to render a notification and send it to the integration before the deadline. The
  * sender owns one reference to it and one to receivers. It must report exactly one result, even
  * after cancellation. */
@@ -109,6 +118,7 @@ struct notify_attempt {
     const struct notify_integration *integration;
     mono_ms deadline;
     uint32_t number; /* Attempt number within the delivery, starting at 1. */
+    struct notify_recipients recipients;
 };
 
 /* Events that the caller writes to the log output or to the history. */
@@ -188,6 +198,11 @@ struct notify_result {
     enum err_cause cause; /* This and http_status are those of the struct err of a failure. */
     int http_status;
     struct str rejected_recipients; /* The addresses that did not get an email that others got. */
+    bool has_refusal;               /* The mail server has refused a recipient (refusals.c). */
+
+    /* After a success with a refusal, the addresses that have the email by now or do not exist, one
+     * in each line. They may contain secrets. */
+    struct str settled_recipients;
     const struct nflog_value *data; /* On success, receiver data for the log entry. */
     size_t data_count;
     double seconds;     /* Duration of the attempt. */
@@ -371,8 +386,9 @@ bool notify_flush_detach(struct notify_flush *flush);
 /* Gives a detached flush a new owner and a new inhibitor, which it borrows. */
 void notify_flush_attach(struct notify_flush *flush, void *owner, struct inhibitor *inhibitor);
 
-/* Applies a new configuration: updates the metric series and ends the pauses for status 429. */
-void notifier_configure(struct notifier *notifier, const struct notify_receivers *receivers);
+/* Applies a new configuration: updates the metric series and ends the pauses for status 429. The
+ * retries for refused recipients retain `receivers` and continue with them. */
+void notifier_configure(struct notifier *notifier, struct notify_receivers *receivers);
 
 /* Emits NOTIFY_CANCEL for every attempt in flight, at shutdown. Their results are still expected.
  */

@@ -1028,6 +1028,7 @@ static enum stage_result stage_send(struct stage_call *call, struct delivery *de
         .integration = delivery->integration,
         .deadline = flush->deadline,
         .number = delivery->attempt.number,
+        .recipients.skips_refused = !mono_before(call->now, delivery->skips_refused_from),
     };
     return STAGE_WAIT; /* notifier_result() resumes the delivery. */
 }

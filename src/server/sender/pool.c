@@ -312,6 +312,7 @@ static void send_job(struct sender_pool *pool, struct job *job)
         .integration = (size_t)(attempt->integration - attempt->receiver->v),
         .deadline = attempt->deadline,
         .number = attempt->number,
+        .recipients = attempt->recipients,
         .notification = attempt->notification,
     };
     if (job->report)

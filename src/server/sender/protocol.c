@@ -55,6 +55,8 @@ enum {
     REQUEST_NUMBER,
     REQUEST_PURPOSE,
     REQUEST_NOTIFICATION,
+    REQUEST_SKIPS_REFUSED,
+    REQUEST_SETTLED_RECIPIENTS,
     REQUEST_FIELDS
 };
 enum {
@@ -69,6 +71,8 @@ enum {
     RESULT_REJECTED_RECIPIENTS,
     RESULT_CAUSE,
     RESULT_HTTP_STATUS,
+    RESULT_HAS_REFUSAL,
+    RESULT_SETTLED_RECIPIENTS,
     RESULT_FIELDS
 };
 enum {
@@ -343,6 +347,8 @@ void sender_request_write(struct buf *out, const struct sender_request *request)
     pb_write_i64(out, REQUEST_DEADLINE, request->deadline.ms);
     pb_write_u64(out, REQUEST_NUMBER, request->number);
     pb_write_u64(out, REQUEST_PURPOSE, request->purpose);
+    pb_write_bool(out, REQUEST_SKIPS_REFUSED, request->recipients.skips_refused);
+    pb_write_str(out, REQUEST_SETTLED_RECIPIENTS, request->recipients.settled);
     write_notification(out, request->notification);
 }
 
@@ -350,6 +356,9 @@ struct sender_request sender_request_read(struct str message, const struct map64
 {
     struct pb_field fields[REQUEST_FIELDS];
     (void)pb_last_fields(message, fields, ARRAY_LEN(fields));
+    struct notification *notification =
+        read_notification(fields[REQUEST_NOTIFICATION].bytes, alerts);
+    const struct str settled = fields[REQUEST_SETTLED_RECIPIENTS].bytes;
     return (struct sender_request){
         .id = pb_u64(&fields[FIELD_ID]),
         .config_id = pb_u64(&fields[REQUEST_CONFIG]),
@@ -358,7 +367,9 @@ struct sender_request sender_request_read(struct str message, const struct map64
         .deadline.ms = pb_i64(&fields[REQUEST_DEADLINE]),
         .number = (uint32_t)pb_u64(&fields[REQUEST_NUMBER]),
         .purpose = (enum sender_purpose)pb_u64(&fields[REQUEST_PURPOSE]),
-        .notification = read_notification(fields[REQUEST_NOTIFICATION].bytes, alerts),
+        .recipients = { .skips_refused = pb_bool(&fields[REQUEST_SKIPS_REFUSED]),
+                        .settled = arena_str(&notification->arena, settled) },
+        .notification = notification,
     };
 }
 
@@ -394,6 +405,8 @@ void sender_result_write(struct buf *out, const struct notify_result *result)
     pb_write_str(out, RESULT_REJECTED_RECIPIENTS, result->rejected_recipients);
     pb_write_u64(out, RESULT_CAUSE, result->cause);
     pb_write_i64(out, RESULT_HTTP_STATUS, result->http_status);
+    pb_write_bool(out, RESULT_HAS_REFUSAL, result->has_refusal);
+    pb_write_str(out, RESULT_SETTLED_RECIPIENTS, result->settled_recipients);
 }
 
 bool sender_result_read(struct arena *arena, struct str message, struct notify_result *result)
@@ -418,6 +431,8 @@ bool sender_result_read(struct arena *arena, struct str message, struct notify_r
         .cause = (enum err_cause)cause,
         .http_status = (int)pb_i64(&fields[RESULT_HTTP_STATUS]),
         .rejected_recipients = fields[RESULT_REJECTED_RECIPIENTS].bytes,
+        .has_refusal = pb_bool(&fields[RESULT_HAS_REFUSAL]),
+        .settled_recipients = fields[RESULT_SETTLED_RECIPIENTS].bytes,
         .seconds = pb_f64(&fields[RESULT_SECONDS]),
         .requests = (uint32_t)pb_u64(&fields[RESULT_REQUESTS]),
         .is_unanswered = pb_u64(&fields[RESULT_UNANSWERED]) != 0,

@@ -66,6 +66,7 @@ struct sender_request {
     size_t receiver, integration;
     mono_ms deadline;
     uint32_t number;
+    struct notify_recipients recipients;
     enum sender_purpose purpose;
     struct notification *notification;
 };

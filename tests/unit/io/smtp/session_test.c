@@ -168,7 +168,7 @@ static void quoted_credentials_are_masked(void **state)
 }
 
 /* Each row has the replies to three recipients. RFC 5321, section 4.2.1 makes 5xx permanent. */
-static void only_permanently_rejected_recipients_are_skipped(void **state)
+static void job_may_skip_permanently_rejected_recipients(void **state)
 {
     (void)state;
     static const struct str recipients[] = { STR_INIT("a@x"), STR_INIT("b@x"), STR_INIT("c@x") };
@@ -177,6 +177,7 @@ static void only_permanently_rejected_recipients_are_skipped(void **state)
     } rows[] = {
         { { "250 ok\n", "250 ok\n", "250 ok\n" }, "" },
         { { "550 no\n", "250 ok\n", "553-no\n553 no\n" }, "a@x, c@x" },
+        { { "550 no\n", "550 5.1.1 no\n", "250 ok\n" }, "a@x, b@x" },
         { { "550 no\n", "550 no\n", "550 no\n" }, NULL },
         { { "250 ok\n", "550 no\n", "450 later\n" }, NULL },
     };
@@ -184,6 +185,8 @@ static void only_permanently_rejected_recipients_are_skipped(void **state)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct smtp_job job = base_job;
         struct smtp_session session = { .job = &job };
+        bool refused[ARRAY_LEN(recipients)] = { 0 };
+        job.skipped_refusals = refused;
         job.to = recipients;
         job.to_count = ARRAY_LEN(recipients);
         exchange(&session, "220 a\n250 m\n250 ok\n",
@@ -194,9 +197,48 @@ static void only_permanently_rejected_recipients_are_skipped(void **state)
         if (rows[i].rejected) {
             exchange(&session, "354 go\n250 ok\n", "..hi\r\n.\r\nQUIT\r\n");
             assert_string_equal(session.result.rejected, rows[i].rejected);
+            assert_int_equal(refused[0], rows[i].rejected[0] == 'a');
+            assert_int_equal(session.result.has_refusal, refused[0]);
+            assert_false(refused[1]);
         }
         assert_int_equal(session.result.delivered, rows[i].rejected != NULL);
         assert_int_equal(session.result.retry, rows[i].rejected == NULL);
+        smtp_session_deinit(&session);
+    }
+}
+
+/* RFC 3463, section 3.2 and RFC 7505 define the statuses that say that an address does not exist. */
+static void only_unknown_addresses_are_skipped_at_once(void **state)
+{
+    (void)state;
+    static const struct str recipients[] = { STR_INIT("a@x"), STR_INIT("b@x") };
+    static const struct {
+        const char *reply;
+        bool is_skipped, is_refusal;
+    } rows[] = {
+        { "550 5.1.1 no mailbox\n", .is_skipped = true },
+        { "550 5.1.2 no domain\n", .is_skipped = true },
+        { "501 5.1.3\n", .is_skipped = true },
+        { "551-5.1.6 moved\n551 5.1.6 away\n", .is_skipped = true },
+        { "556-sorry\n556 5.1.10 null MX\n", .is_skipped = true },
+        { "550 no such user\n", .is_refusal = true },
+        { "554 5.7.1 see 5.1.1\n", .is_refusal = true },
+        { "550-5.7.1 denied\n550 5.1.1 denied\n", .is_refusal = true },
+        { "553 5.1.8 bad sender\n", .is_refusal = true },
+        { "550 5.1.11 other\n", .is_refusal = true },
+        { "450 5.1.1 later\n", .is_refusal = false },
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct smtp_job job = base_job;
+        struct smtp_session session = { .job = &job };
+        job.to = recipients;
+        job.to_count = ARRAY_LEN(recipients);
+        exchange(&session, "220 a\n250 m\n250 ok\n",
+                 "EHLO me\r\nMAIL FROM:<f@x>\r\nRCPT TO:<a@x>\r\n");
+        exchange(&session, rows[i].reply, rows[i].is_skipped ? "RCPT TO:<b@x>\r\n" : "QUIT\r\n");
+        assert_int_equal(session.result.retry, !rows[i].is_skipped);
+        assert_int_equal(session.result.has_refusal, rows[i].is_refusal);
         smtp_session_deinit(&session);
     }
 }
@@ -211,7 +253,8 @@ int main(void)
         cmocka_unit_test(confirmation_without_a_line_ending_counts),
         cmocka_unit_test(replies_before_the_handshake_are_forgotten),
         cmocka_unit_test(endless_reply_fails_at_the_limit),
-        cmocka_unit_test(only_permanently_rejected_recipients_are_skipped),
+        cmocka_unit_test(job_may_skip_permanently_rejected_recipients),
+        cmocka_unit_test(only_unknown_addresses_are_skipped_at_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
