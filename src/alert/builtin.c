@@ -63,6 +63,9 @@ static const struct definition {
     [BUILTIN_RECIPIENT_REJECTED] = { BUILTIN_RECIPIENT_REJECTED_NAME, "critical",
                                      "An email did not reach all of its recipients",
                                      "alertmanager_notifications_failed_total" },
+    [BUILTIN_RECIPIENT_REJECTED_WARNING] = { BUILTIN_RECIPIENT_REJECTED_NAME, "warning",
+                                             "An email did not reach all of its recipients",
+                                             "alertmanager_notifications_failed_total" },
 };
 
 /* The severity and the summary of this alert depend on its state. */
@@ -200,6 +203,8 @@ void builtin_add_lines(struct buf *description, struct str lines)
 static struct str describe_rejections(const struct state *state, struct str lines,
                                       struct arena *arena)
 {
+    if (lines.n == 0)
+        return STR_EMPTY;
     struct buf text = { 0 };
     if (state->phase == FIRING)
         buf_str(&text, buf_view(&state->description));
@@ -218,9 +223,10 @@ static struct builtin_conditions main_process_conditions(const struct builtin_al
     conditions.text[BUILTIN_SENDER_FAILED] =
         utf8_prefix(inputs->sender_failure, BUILTIN_TEXT_RUNES_MAX);
     conditions.text[BUILTIN_CONFIG_INVALID] = inputs->config_error;
-    if (inputs->rejected_recipients.n > 0)
-        conditions.text[BUILTIN_RECIPIENT_REJECTED] = describe_rejections(
-            &alerts->states[BUILTIN_RECIPIENT_REJECTED], inputs->rejected_recipients, arena);
+    conditions.text[BUILTIN_RECIPIENT_REJECTED] = describe_rejections(
+        &alerts->states[BUILTIN_RECIPIENT_REJECTED], inputs->rejections.critical, arena);
+    conditions.text[BUILTIN_RECIPIENT_REJECTED_WARNING] = describe_rejections(
+        &alerts->states[BUILTIN_RECIPIENT_REJECTED_WARNING], inputs->rejections.warning, arena);
     if (inputs->alerts_rejected > alerts->alerts_rejected)
         conditions.text[BUILTIN_ALERTS_REJECTED] =
             arena_printf(arena,

@@ -34,6 +34,7 @@ enum builtin_kind {
     BUILTIN_DELIVERY_DIFFERS,
     BUILTIN_SAMPLE_COPY_FAILING,
     BUILTIN_RECIPIENT_REJECTED,
+    BUILTIN_RECIPIENT_REJECTED_WARNING, /* The email had no firing alert above a warning. */
     BUILTIN_KINDS
 };
 
@@ -82,6 +83,12 @@ struct builtin_failing_receivers {
 
 #define BUILTIN_ALERTS_MAX (BUILTIN_KINDS + BUILTIN_RECEIVERS_MAX)
 
+/* The recipients that mail servers have rejected since the last evaluation, with a line for each
+ * email. `critical` has the emails in which an alert above a warning was firing. */
+struct builtin_rejections {
+    struct str critical, warning;
+};
+
 /* The state of the server at one time. Fields for a component that does not run are zero. */
 struct builtin_inputs {
     /* The Prometheus component. Its conditions are unknown while it is not ready, so the last ones
@@ -95,10 +102,10 @@ struct builtin_inputs {
     struct str last_failure; /* For example "killed by SIGSEGV". */
 
     /* The Alertmanager component. */
-    struct str sender_failure;      /* Describes one since the last evaluation, or is empty. */
-    struct str rejected_recipients; /* Likewise, with a line for each rejection. */
-    uint64_t alerts_rejected;       /* The number since the server started. */
-    bool delivery_differs;          /* A peer shares alerts, but delivers them differently. */
+    struct str sender_failure; /* Describes one since the last evaluation, or is empty. */
+    struct builtin_rejections rejections;
+    uint64_t alerts_rejected; /* The number since the server started. */
+    bool delivery_differs;    /* A peer shares alerts, but delivers them differently. */
     bool safe_mode;
     bool storage_nearly_full, storage_not_writable, alerts_exceed_volume;
     struct builtin_failing_receivers failing;

@@ -93,7 +93,7 @@ static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
     if (monitor->options.alerts) {
         inputs.sender_failure = sender_pool_take_failure(
             alertmanager_senders(monitor->options.alerts), &monitor->arena);
-        inputs.rejected_recipients = sender_pool_take_rejections(
+        inputs.rejections = sender_pool_take_rejections(
             alertmanager_senders(monitor->options.alerts), &monitor->arena);
         inputs.alerts_rejected = alertmanager_alerts_rejected(monitor->options.alerts) +
                                  counter_get(monitor->options.posts_rejected);

@@ -506,3 +506,20 @@ def test_refused_recipient_is_retried_alone_after_a_reload():
     wait_for("the timeline", lambda: ", late to" in ctl(server, "alert", "why", "Down").stdout)
     assert "pager@example.net (554 5.7.1" in ctl(server, "alert", "why", "Down").stdout
     assert total(server, "alertmanager_notifications_failed_total") == 1
+
+
+def test_rejected_recipient_is_critical_only_for_an_urgent_firing_alert():
+    settings = {"to": "gone@example.org, ops0@example.org", "send_resolved": True}
+    services = Services(("email", settings))
+    services.smtp.unknown = ["gone@example.org"]
+    server = Server(services.config(interval="1s"), extra=["--alerts.builtin=on"])
+
+    def severities():
+        found = get_json(server.port, "/api/v2/alerts?filter=alertname%3DTocsinRecipientRejected")
+        return sorted(each["labels"]["severity"] for each in found)
+
+    ended = alert("Minor", {"severity": "critical"}, ends=-1)
+    post_alerts(server.port, ended, alert("Minor", {"severity": "warning"}))
+    assert wait_for("the warning", severities) == ["warning"]
+    post_alerts(server.port, alert("Major", {"severity": "high"}))
+    wait_for("the critical alert", lambda: severities() == ["critical", "warning"])

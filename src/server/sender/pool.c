@@ -5,7 +5,6 @@
  * timers run only while there is work or an additional process. */
 #include "server/sender/pool.h"
 
-#include "alert/builtin.h"
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -13,6 +12,7 @@
 #include "base/utf8.h"
 #include "io/http_client/http_client.h"
 #include "io/sandbox/broker.h"
+#include "model/severity.h"
 #include "notify/notify_io.h"
 #include "server/child/child.h"
 #include "server/child/metrics_merge.h"
@@ -109,7 +109,8 @@ struct sender_pool {
     struct http_client_stats client_stats; /* The senders' values are added to these. */
 
     struct mutex lock; /* Protects the remaining fields. Rank: leaf. */
-    struct buf metrics[LANES], retired_metrics, last_failure, rejections;
+    struct buf metrics[LANES], retired_metrics, last_failure;
+    struct buf critical_rejections, warning_rejections;
 };
 
 static const struct metric_desc metrics[] = {
@@ -324,6 +325,18 @@ static void send_job(struct sender_pool *pool, struct job *job)
     buf_deinit(&message);
 }
 
+/* Returns true if a notification has a firing alert that ranks above a warning. */
+static bool has_urgent_alert(const struct notification *notification)
+{
+    for (size_t i = 0; i < notification->alerts_count; i++) {
+        const struct notification_alert *item = &notification->alerts[i];
+        const struct str severity = alert_label_value(item->alert, STR("severity"));
+        if (!item->resolved && severity_rank(severity) < SEVERITY_WARNING)
+            return true;
+    }
+    return false;
+}
+
 /* Keeps the rejected recipients of an email for the built-in alert. An email about that alert is
  * disregarded, or the alert would keep itself firing. Built-in alerts are grouped by name. */
 static void record_rejection(struct sender_pool *pool, const struct notification *notification,
@@ -337,8 +350,10 @@ static void record_rejection(struct sender_pool *pool, const struct notification
     buf_c(&line, "The mail server rejected ");
     utf8_append_valid(&line, recipients);
     buf_printf(&line, " for the receiver %.*s.", STR_ARG(notification->receiver));
+    struct buf *rejections =
+        has_urgent_alert(notification) ? &pool->critical_rejections : &pool->warning_rejections;
     mutex_lock(&pool->lock);
-    builtin_add_lines(&pool->rejections, buf_view(&line));
+    builtin_add_lines(rejections, buf_view(&line));
     mutex_unlock(&pool->lock);
     buf_deinit(&line);
 }
@@ -760,7 +775,8 @@ void sender_pool_free(struct sender_pool *pool)
         buf_deinit(&pool->metrics[i]);
     buf_deinit(&pool->retired_metrics);
     buf_deinit(&pool->last_failure);
-    buf_deinit(&pool->rejections);
+    buf_deinit(&pool->critical_rejections);
+    buf_deinit(&pool->warning_rejections);
     buf_deinit(&pool->message);
     arena_deinit(&pool->scratch);
     mutex_deinit(&pool->lock);
@@ -798,7 +814,9 @@ struct str sender_pool_take_failure(struct sender_pool *pool, struct arena *aren
     return take_text(pool, &pool->last_failure, arena);
 }
 
-struct str sender_pool_take_rejections(struct sender_pool *pool, struct arena *arena)
+struct builtin_rejections sender_pool_take_rejections(struct sender_pool *pool, struct arena *arena)
 {
-    return take_text(pool, &pool->rejections, arena);
+    return (
+        struct builtin_rejections){ .critical = take_text(pool, &pool->critical_rejections, arena),
+                                    .warning = take_text(pool, &pool->warning_rejections, arena) };
 }

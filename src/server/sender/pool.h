@@ -9,6 +9,7 @@
 #ifndef TOCSIN_SERVER_SENDER_POOL_H
 #define TOCSIN_SERVER_SENDER_POOL_H
 
+#include "alert/builtin.h"
 #include "io/os/loop.h"
 #include "resource/memory_policy.h"
 #include "server/sender/protocol.h"
@@ -58,7 +59,8 @@ void sender_pool_add_metrics(struct sender_pool *pool, struct buf *exposition);
  * result is empty if there was none. Tests do not count. May be called on any thread. */
 struct str sender_pool_take_failure(struct sender_pool *pool, struct arena *arena);
 
-/* Likewise describes the recipients that mail servers have rejected, in one line for each email. */
-struct str sender_pool_take_rejections(struct sender_pool *pool, struct arena *arena);
+/* Likewise describes the recipients that mail servers have rejected. */
+struct builtin_rejections sender_pool_take_rejections(struct sender_pool *pool,
+                                                      struct arena *arena);
 
 #endif
