@@ -5,7 +5,9 @@
  *        ^                     ^------------------condition---------------------'|
  *        '--------------------------------after RESOLVED_MS----------------------'
  *
- * A resolved alert is sent for a while, as that of a rule is, in case a message is lost. */
+ * A resolved alert is sent for a while, as that of a rule is, in case a message is lost. An alert
+ * that the previous process may have left firing starts as UNCHECKED. That is like INACTIVE, but
+ * leads to RESOLVED when the condition is ruled out. */
 #include "alert/builtin.h"
 
 #include "base/mem.h"
@@ -71,7 +73,7 @@ static const struct definition {
 /* The severity and the summary of this alert depend on its state. */
 static const struct definition notifications_failing = { .name = "TocsinNotificationsFailing" };
 
-enum phase { INACTIVE, FIRING, RESOLVED };
+enum phase { INACTIVE, UNCHECKED, FIRING, RESOLVED };
 
 struct state {
     enum phase phase;
@@ -100,6 +102,8 @@ struct builtin_alerts *builtin_alerts_new(const struct builtin_options *options)
     struct builtin_alerts *alerts = MEM_NEW(struct builtin_alerts);
     alerts->options = *options;
     alerts->differs_since = MONO_NEVER;
+    for (size_t kind = 0; options->resolves_restored && kind < BUILTIN_KINDS; kind++)
+        alerts->states[kind].phase = UNCHECKED;
     return alerts;
 }
 
@@ -341,7 +345,63 @@ static void add_receiver_conditions(struct builtin_alerts *alerts, mono_ms now,
     }
 }
 
+/* Returns true if the absence of a condition from the inputs shows that the fault does not exist.
+ */
+static bool is_checked(const struct builtin_alerts *alerts, enum builtin_kind kind,
+                       const struct builtin_inputs *inputs)
+{
+    switch (kind) {
+    case BUILTIN_SAFE_MODE:
+        return true;
+    case BUILTIN_DELIVERY_DIFFERS:
+        return inputs->delivery_agrees;
+    case BUILTIN_METRICS_PROCESS_DOWN:
+    case BUILTIN_RULE_GROUP_BEHIND:
+    case BUILTIN_BLOCK_QUARANTINED:
+    case BUILTIN_DISK_NEARLY_FULL:
+    case BUILTIN_CONFIG_INVALID:
+    case BUILTIN_SAMPLE_COPY_FAILING:
+        return !alerts->options.has_metrics ||
+               (inputs->metrics_ready && !(inputs->metrics.undecided & 1u << kind));
+
+    /* These report events, which can recur at any time. An unwritable disk stores no alert. */
+    case BUILTIN_SENDER_FAILED:
+    case BUILTIN_LOAD_SHEDDING:
+    case BUILTIN_ALERTS_REJECTED:
+    case BUILTIN_RECIPIENT_REJECTED:
+    case BUILTIN_RECIPIENT_REJECTED_WARNING:
+    case BUILTIN_STORAGE_NOT_WRITABLE:
+    case BUILTIN_KINDS:
+        break;
+    }
+    return false;
+}
+
 /* ---- States ---- */
+
+/* Returns true if an alert in this phase is sent. */
+static bool is_reported(enum phase phase)
+{
+    return phase == FIRING || phase == RESOLVED;
+}
+
+/* Resolves the UNCHECKED alerts whose conditions are now ruled out. Returns true if there were
+ * any. */
+static bool resolve_checked(struct builtin_alerts *alerts, mono_ms now, struct wire_time wall,
+                            const struct builtin_inputs *inputs)
+{
+    bool has_resolved = false;
+    for (enum builtin_kind kind = 0; kind < BUILTIN_KINDS; kind++) {
+        struct state *state = &alerts->states[kind];
+        if (state->phase != UNCHECKED || !is_checked(alerts, kind, inputs))
+            continue;
+        state->phase = RESOLVED;
+        state->starts_at = state->resolved_at = wall;
+        state->until = mono_add(now, RESOLVED_MS);
+        has_resolved = true;
+    }
+    return has_resolved;
+}
 
 static void hold_until(struct state *state, mono_ms until)
 {
@@ -375,7 +435,7 @@ static bool advance(struct builtin_alerts *alerts, size_t index, mono_ms now, st
         if (observed.n && state->reported.n)
             buf_byte(&state->description, ' ');
         buf_str(&state->description, buf_view(&state->reported));
-    } else if (before != INACTIVE && !mono_before(now, state->until)) {
+    } else if (is_reported(before) && !mono_before(now, state->until)) {
         state->phase = before == FIRING ? RESOLVED : INACTIVE;
         state->resolved_at = wall;
         state->until = mono_add(now, RESOLVED_MS);
@@ -439,6 +499,10 @@ static struct alert_spec spec_of(const struct builtin_alerts *alerts, size_t ind
                          STR_ARG(alerts->options.external_url), definition->metric);
     }
 
+    /* Only the previous process has described an alert that has not fired in this one. */
+    if (state->description.n == 0)
+        spec.annotations.n = 0;
+
     /* The wall clock may have been set back since the stored times were taken. */
     spec.ends_at = state->phase == FIRING ? wire_time_add_ms(wall, BUILTIN_LIFETIME_MS)
                                           : earlier(state->resolved_at, wall);
@@ -472,12 +536,13 @@ size_t builtin_alerts_evaluate(struct builtin_alerts *alerts, mono_ms now, struc
     bool is_due = !mono_before(now, alerts->send_at);
     for (size_t i = 0; i < BUILTIN_ALERTS_MAX; i++)
         is_due |= advance(alerts, i, now, wall, conditions[i], arena);
+    is_due |= resolve_checked(alerts, now, wall, inputs);
     if (!is_due)
         return 0;
 
     size_t n = 0;
     for (size_t i = 0; i < BUILTIN_ALERTS_MAX; i++)
-        if (alerts->states[i].phase != INACTIVE)
+        if (is_reported(alerts->states[i].phase))
             out[n++] = spec_of(alerts, i, wall, arena);
     alerts->send_at = mono_add(now, BUILTIN_RESEND_MS);
     return n;

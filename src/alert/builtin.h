@@ -12,6 +12,11 @@
  * TocsinNotificationsFailing also has the label receiver, and the record of outcomes decides for
  * how long it fires. It is critical and names no replica, unless a peer delivers instead.
  *
+ * The alerts of the previous process are restored from the disk like any others. Once this process
+ * has ruled out a condition, it sends a resolution without annotations, which the store applies to
+ * the report of that process. Past events, such as a rejected email, cannot be ruled out. Their
+ * alerts expire.
+ *
  * The module performs no I/O. A struct builtin_alerts must be used by one thread at a time. */
 #ifndef TOCSIN_ALERT_BUILTIN_H
 #define TOCSIN_ALERT_BUILTIN_H
@@ -45,6 +50,9 @@ enum builtin_kind {
 #define BUILTIN_TEXT_RUNES_MAX 512
 struct builtin_conditions {
     struct str text[BUILTIN_KINDS];
+
+    /* A bit for each kind of fault that the component may have, although its text is empty. */
+    uint32_t undecided;
 };
 
 /* Appends each of the lines that a description lacks, while that stays within 4 KiB. */
@@ -106,6 +114,7 @@ struct builtin_inputs {
     struct builtin_rejections rejections;
     uint64_t alerts_rejected; /* The number since the server started. */
     bool delivery_differs;    /* A peer shares alerts, but delivers them differently. */
+    bool delivery_agrees;     /* The peers are known, and none does. */
     bool safe_mode;
     bool storage_nearly_full, storage_not_writable, alerts_exceed_volume;
     struct builtin_failing_receivers failing;
@@ -129,6 +138,9 @@ struct builtin_options {
 
     /* The generator URL of an alert leads to the query page, as that of a rule does. */
     bool has_query_page;
+
+    bool has_metrics;       /* The server has a Prometheus component. */
+    bool resolves_restored; /* The alerts go to a local store, which may have restored some. */
 
     /* How long an alert keeps firing after its condition has ended. */
     int64_t keep_firing_ms;

@@ -58,7 +58,7 @@ enum report_field {
     REPORT_GRACE,
     REPORT_FIELDS
 };
-enum { FLAG_TIMEOUT = 1, FLAG_RESOLVED = 2, FLAG_NO_DATA = 4 };
+enum { FLAG_TIMEOUT = 1, FLAG_RESOLVED = 2, FLAG_NO_DATA = 4, FLAG_OWN = 8 };
 
 /* ---- Writing ---- */
 
@@ -84,7 +84,8 @@ static void write_pairs(struct buf *out, size_t n, struct alert_walk walk)
     }
 }
 
-static void write_report(struct buf *out, const struct alert_report *report)
+static void write_report(struct buf *out, const struct alert_report *report,
+                         enum alert_destination to)
 {
     const size_t mark = pb_begin(out, FIELD_REPORT);
     if (report->source)
@@ -98,9 +99,10 @@ static void write_report(struct buf *out, const struct alert_report *report)
     write_time(out, report->ends_at);
     pb_end(out, times);
 
+    const bool is_own = to == ALERT_TO_DISK && alert_report_is_own_builtin(report);
     const unsigned flags = (report->timeout ? FLAG_TIMEOUT : 0u) |
                            (report->resolved ? FLAG_RESOLVED : 0u) |
-                           (report->no_data ? FLAG_NO_DATA : 0u);
+                           (report->no_data ? FLAG_NO_DATA : 0u) | (is_own ? FLAG_OWN : 0u);
     if (flags)
         pb_write_u64(out, REPORT_FLAGS, flags);
     if (report->interval_ms)
@@ -151,7 +153,7 @@ void alert_record_write(struct buf *out, fingerprint fp, const struct alert_repo
     if (content)
         write_content(out, content);
     for (size_t i = 0; i < set->n; i++)
-        write_report(out, &set->v[i]);
+        write_report(out, &set->v[i], to);
 
     const struct alert_incident *incident = &set->incident;
     const wall_ms shared[] = { incident->period.began_at, incident->period.closed_at,
@@ -280,6 +282,8 @@ static bool parse_report(struct str message, struct alert_report *report, struct
     report->interval_ms = (uint32_t)pb_u64(&fields[REPORT_INTERVAL]);
     report->timeout = pb_u64(&fields[REPORT_FLAGS]) & FLAG_TIMEOUT;
     report->resolved = pb_u64(&fields[REPORT_FLAGS]) & FLAG_RESOLVED;
+    report->stands = (pb_u64(&fields[REPORT_FLAGS]) & FLAG_OWN) && !report->resolved &&
+                     report->group == ALERT_GROUP_BUILTIN;
     if (pb_u64(&fields[REPORT_FLAGS]) & FLAG_NO_DATA)
         alert_report_set_no_data(report, pb_u64(&fields[REPORT_GRACE]));
     if (fields[REPORT_VERSION_2_CONTENT].bytes.n)

@@ -51,7 +51,7 @@ struct alert_report {
     bool timeout : 1;  /* ends_at was derived from resolve_timeout. */
     bool resolved : 1; /* ends_at had passed on receipt. */
 
-    /* These fields are neither stored nor replicated. */
+    /* These fields are not replicated. Only `stands` of a built-in alert is stored. */
     bool is_copy : 1; /* It came from a peer. */
     bool stands : 1;  /* Its source has posted it here, and no sender a resolution since. */
 };
@@ -108,6 +108,13 @@ static inline int64_t alert_report_wait_ms(uint32_t interval_ms)
 static inline bool alert_report_ends_only_itself(const struct alert_report *resolution)
 {
     return resolution->no_data || resolution->group == ALERT_GROUP_BUILTIN;
+}
+
+/* Returns true for a firing report of a built-in alert that this replica has made, in this process
+ * or an earlier one. */
+static inline bool alert_report_is_own_builtin(const struct alert_report *report)
+{
+    return report->stands && report->group == ALERT_GROUP_BUILTIN;
 }
 
 /* Marks a resolution as one for which the rule had no data. See alert_spec.no_data. A longer grace

@@ -1011,6 +1011,28 @@ static struct alert_report report_of(const struct alert_store *store, struct wir
     return report;
 }
 
+/* Makes a report of a built-in alert continue this replica's last firing one, which may be from
+ * before a restart. Returns false if it is a resolution that has nothing to end. The slot may
+ * be NULL. */
+static bool continue_builtin_report(const struct alert_slot *slot, struct wire_time now,
+                                    struct alert_report *report)
+{
+    if (!slot)
+        return !report->resolved;
+
+    const struct alert_reports *set = slot->reports;
+    const struct alert_report *own = NULL;
+    for (const struct alert_report *other = set->v; other < set->v + set->n; other++)
+        if (alert_report_is_own_builtin(other) &&
+            (!own || wire_time_cmp(other->updated_at, own->updated_at) > 0))
+            own = other;
+    if (own && alert_slot_state(slot, now) != ALERT_RESOLVED) {
+        report->source = own->source;
+        report->starts_at = min_i64(report->starts_at, own->starts_at);
+    }
+    return !report->resolved || alert_reports_find(set, report->source);
+}
+
 enum alert_change alert_store_put(struct alert_store *store, struct wire_time now,
                                   const struct alert_spec *spec, struct alert_slot **slot_out)
 {
@@ -1023,6 +1045,9 @@ enum alert_change alert_store_put(struct alert_store *store, struct wire_time no
         set = &no_reports;
 
     struct alert_report report = report_of(store, now, spec);
+    const bool is_builtin = spec->group == ALERT_GROUP_BUILTIN;
+    if (is_builtin && !continue_builtin_report(slot, now, &report))
+        return ALERT_IGNORED;
     const struct alert_report *previous = alert_reports_find(set, report.source);
     if (handle_inconclusive(store, now, spec, slot, previous))
         return ALERT_IGNORED;
@@ -1060,7 +1085,8 @@ enum alert_change alert_store_put(struct alert_store *store, struct wire_time no
                     &(struct alert_event){ .kind = ALERT_POSTED, .report = &report }))
         return finish_update(store, now, slot, outcome);
 
-    if (takes_content(slot, now))
+    /* The resolution of an earlier process's built-in alert has no content of its own. */
+    if (takes_content(slot, now) && !(is_builtin && spec->annotations.n == 0))
         outcome.new_content =
             set_content(store, slot, &content, wire_time_to_ms(report.updated_at));
     const enum alert_change change = finish_update(store, now, slot, outcome);

@@ -244,6 +244,10 @@ const struct replica_view *replica_view(const struct replica *replica);
  * called on any thread. */
 bool replica_delivery_differs(const struct replica *replica);
 
+/* Returns true if such a peer is ruled out, because gossip has settled with other members and none
+ * differs, or clustering is off. May be called on any thread. */
+bool replica_delivery_agrees(const struct replica *replica);
+
 /* The status of one replica, as it last reported it. */
 struct replica_status {
     struct str name, address;

@@ -88,6 +88,7 @@ struct replica {
 
     /* Some members are Alertmanagers. They exchange the notification log only by random gossip. */
     bool has_upstream;
+    atomic_bool delivery_agrees; /* See replica_delivery_agrees(). */
 
     /* Owned by replica_alerts.c. */
     struct alert_sync *sync; /* NULL without clustering. */

@@ -145,6 +145,8 @@ static void update_gauges(struct replica *replica, const struct peer_view *view)
         gauge_set(&replica->stats.peers[i], (double)peers[i]);
     gauge_set(&replica->stats.tcp_fallback_peers, (double)tcp_fallback_peers);
     gauge_set(&replica->stats.differing_peers, (double)differing_peers);
+    atomic_store(&replica->delivery_agrees,
+                 view->ready && view->members_count > 1 && differing_peers == 0);
     for (size_t i = 0; i < GOSSIP_PROBLEMS; i++)
         gauge_set(&replica->stats.problems[i], replica->view.problems[i].n > 0);
 }
@@ -210,6 +212,7 @@ void replica_view_changed(struct replica *replica, struct replica_message *messa
 void replica_stand_alone(struct replica *replica)
 {
     const struct sender_member self = { .name = STR("self") };
+    atomic_store(&replica->delivery_agrees, true);
     apply_members(replica, &(struct sender_members){ &self, 1, 0 }, /*settled=*/true);
 }
 
@@ -221,6 +224,11 @@ const struct replica_view *replica_view(const struct replica *replica)
 bool replica_delivery_differs(const struct replica *replica)
 {
     return gauge_get(&replica->stats.differing_peers) > 0;
+}
+
+bool replica_delivery_agrees(const struct replica *replica)
+{
+    return atomic_load(&replica->delivery_agrees);
 }
 
 void replica_members_deinit(struct replica *replica)

@@ -234,6 +234,11 @@ bool rule_group_is_behind(const struct rule_group *group, rule_time now)
     return now - OVERDUE_NS >= group->overdue_at;
 }
 
+bool rule_group_has_kept_up(const struct rule_group *group)
+{
+    return group->has_kept_up;
+}
+
 /* ---- Reloads ---- */
 
 static int group_order(const struct rule_group *a, const struct rule_group *b)
@@ -399,8 +404,10 @@ void rule_manager_done(struct rule_manager *manager, rule_time now, struct rule_
             manager->v[i]->working = false;
             manager->v[i]->stuck = manager->has_peers && now >= manager->v[i]->stuck_at;
             manager->v[i]->behind = now - manager->v[i]->tick_at >= interval_ns(manager->v[i]);
-            if (!manager->v[i]->behind)
+            if (!manager->v[i]->behind) {
                 group->overdue_at = INT64_MAX;
+                group->has_kept_up = true;
+            }
             return;
         }
     }

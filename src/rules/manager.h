@@ -90,4 +90,8 @@ rule_time rule_manager_deadline(const struct rule_manager *manager);
  * evaluations are slow or one has not finished. May be called on any thread. */
 bool rule_group_is_behind(const struct rule_group *group, rule_time now);
 
+/* Returns whether an evaluation of a manager's group has ever finished within its interval. May be
+ * called on any thread. */
+bool rule_group_has_kept_up(const struct rule_group *group);
+
 #endif

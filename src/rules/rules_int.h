@@ -127,6 +127,7 @@ struct rule_group {
     _Atomic uint64_t template_steps;
     atomic_bool superseded;       /* A reload has replaced or removed the group. */
     _Atomic rule_time overdue_at; /* See M4 in manager.c. */
+    atomic_bool has_kept_up;      /* See rule_group_has_kept_up(). */
 
     struct mutex lock; /* Protects the fields that other threads read. It is a leaf lock. */
     double evaluation_s;

@@ -98,6 +98,7 @@ static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
         inputs.alerts_rejected = alertmanager_alerts_rejected(monitor->options.alerts) +
                                  counter_get(monitor->options.posts_rejected);
         inputs.delivery_differs = alertmanager_delivery_differs(monitor->options.alerts);
+        inputs.delivery_agrees = alertmanager_delivery_agrees(monitor->options.alerts);
         inputs.safe_mode = alertmanager_is_in_safe_mode(monitor->options.alerts);
         inputs.storage_nearly_full = alertmanager_disk_is_nearly_full(monitor->options.alerts);
         inputs.alerts_exceed_volume = alertmanager_alerts_exceed_volume(monitor->options.alerts);
@@ -187,6 +188,8 @@ bool self_monitor_start(const struct self_monitor_options *options, struct self_
         .replica = buf_view(&monitor->replica),
         .external_url = process->external_url,
         .has_query_page = options->supervisor || options->prometheus,
+        .has_metrics = options->supervisor || options->prometheus,
+        .resolves_restored = options->alerts != NULL,
         .keep_firing_ms = process->options->alerting.builtin_keep_firing_ms,
         .flush_delay_ms = flush_delay_ms,
         .arg = monitor });

@@ -28,7 +28,7 @@ MUST_CHECK bool self_monitor_start(const struct self_monitor_options *options,
                                    struct self_monitor **out, struct err *err);
 
 /* Joins the thread. It must precede the shutdown of the components. Firing alerts are not resolved,
- * because their cause may outlast the server. monitor may be NULL. */
+ * because their cause may outlast the server. The next process checks that. monitor may be NULL. */
 void self_monitor_stop(struct self_monitor *monitor);
 
 /* Frees monitor, which may be NULL. The Alertmanager component must have stopped. */

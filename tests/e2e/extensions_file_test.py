@@ -169,6 +169,16 @@ def test_mistake_fails_the_check_but_not_the_startup(text):
     assert run([*server.argv, "--config.check"]).returncode == 0
 
 
+def test_alert_resolves_after_a_restart_with_a_repaired_file():
+    sink, file, server = start(None)
+    wait_notified(sink, "pager", "TocsinConfigInvalid")
+    assert server.stop() == 0
+    file.update(STEP % "manager")
+    server.restart()
+    server.wait_ready()
+    wait_for("the alert resolves", lambda: not problem(server), deadline=20)
+
+
 def test_entry_takes_effect_once_its_receiver_exists():
     sink, file, server = start(STEP % "director")
     check = [TOCSINCTL, "check-config", server.config_path, file.flag]

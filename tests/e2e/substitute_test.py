@@ -8,6 +8,7 @@ import json
 import re
 import time
 from collections import defaultdict
+from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
@@ -18,6 +19,7 @@ from harness import (
     TOCSINCTL,
     Server,
     alert,
+    call,
     free_port,
     get_json,
     post_alerts,
@@ -501,7 +503,8 @@ def test_refused_recipient_is_retried_alone_after_a_reload():
     wait_for("the mail to the team", lambda: counts() == [1, 0], deadline=20, every=0.05)
 
     services.rows[0][1]["hello"] = "allowed"
-    server.reload(services.config(interval="10s"))
+    Path(server.config_path).write_text(services.config(interval="10s"))
+    assert call(server.port, "POST", "/-/reload").status == 200
     wait_for("the mail to the pager", lambda: counts() == [1, 1])
     wait_for("the timeline", lambda: ", late to" in ctl(server, "alert", "why", "Down").stdout)
     assert "pager@example.net (554 5.7.1" in ctl(server, "alert", "why", "Down").stdout
@@ -518,7 +521,7 @@ def test_rejected_recipient_is_critical_only_for_an_urgent_firing_alert():
         found = get_json(server.port, "/api/v2/alerts?filter=alertname%3DTocsinRecipientRejected")
         return sorted(each["labels"]["severity"] for each in found)
 
-    ended = alert("Minor", {"severity": "critical"}, ends=-1)
+    ended = alert("Minor", {"severity": "critical"}, ends=time.time() - 1)
     post_alerts(server.port, ended, alert("Minor", {"severity": "warning"}))
     assert wait_for("the warning", severities) == ["warning"]
     post_alerts(server.port, alert("Major", {"severity": "high"}))

@@ -545,6 +545,11 @@ bool alert_thread_delivery_differs(struct alert_thread *thread)
     return replica_delivery_differs(thread->replica);
 }
 
+bool alert_thread_delivery_agrees(struct alert_thread *thread)
+{
+    return replica_delivery_agrees(thread->replica);
+}
+
 uint64_t alert_thread_alerts_rejected(struct alert_thread *thread)
 {
     return counter_get(&alert_store_stats(alert_engine_alerts(thread->engine))->over_budget);

@@ -68,8 +68,9 @@ bool alert_thread_alerts_exceed_volume(struct alert_thread *thread);
 /* See alert_engine_disk_alert_is_due(). */
 bool alert_thread_disk_alert_is_due(struct alert_thread *thread);
 
-/* See replica_delivery_differs(). */
+/* See replica_delivery_differs() and replica_delivery_agrees(). */
 bool alert_thread_delivery_differs(struct alert_thread *thread);
+bool alert_thread_delivery_agrees(struct alert_thread *thread);
 
 /* Returns the number of alerts that the memory budget has rejected. */
 uint64_t alert_thread_alerts_rejected(struct alert_thread *thread);

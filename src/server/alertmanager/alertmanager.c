@@ -274,6 +274,11 @@ bool alertmanager_delivery_differs(struct alertmanager *am)
     return alert_thread_delivery_differs(am->alerts);
 }
 
+bool alertmanager_delivery_agrees(struct alertmanager *am)
+{
+    return alert_thread_delivery_agrees(am->alerts);
+}
+
 uint64_t alertmanager_alerts_rejected(struct alertmanager *am)
 {
     return alert_thread_alerts_rejected(am->alerts);

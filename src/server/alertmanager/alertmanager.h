@@ -68,6 +68,9 @@ bool alertmanager_is_in_safe_mode(struct alertmanager *am);
  * called on any thread. */
 bool alertmanager_delivery_differs(struct alertmanager *am);
 
+/* See replica_delivery_agrees(). May be called on any thread. */
+bool alertmanager_delivery_agrees(struct alertmanager *am);
+
 /* Returns true if the file system of --storage.path was nearly full at the last check, which runs
  * every few seconds. It never blocks and may be called on any thread. */
 bool alertmanager_disk_is_nearly_full(struct alertmanager *am);

@@ -242,6 +242,10 @@ struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, str
         conditions.text[BUILTIN_RULE_GROUP_BEHIND] = rules_thread_describe_delay(prom->rules, a);
     if (prom->copy)
         conditions.text[BUILTIN_SAMPLE_COPY_FAILING] = sample_copy_describe_failure(prom->copy, a);
+    if (prom->rules && !rules_thread_has_kept_up(prom->rules))
+        conditions.undecided |= 1u << BUILTIN_RULE_GROUP_BEHIND;
+    if (prom->copy && !sample_copy_is_complete(prom->copy))
+        conditions.undecided |= 1u << BUILTIN_SAMPLE_COPY_FAILING;
     if (blocks_quarantined)
         conditions.text[BUILTIN_BLOCK_QUARANTINED] =
             arena_printf(a,

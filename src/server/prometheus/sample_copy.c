@@ -558,6 +558,14 @@ struct str sample_copy_describe_failure(struct sample_copy *copy, struct arena *
     return arena_str_take(arena, &text);
 }
 
+bool sample_copy_is_complete(struct sample_copy *copy)
+{
+    mutex_lock(&copy->lock);
+    const bool is_complete = !copy->status.is_incomplete;
+    mutex_unlock(&copy->lock);
+    return is_complete;
+}
+
 /* ---- The thread ---- */
 
 static int64_t run_copy(void *arg)

@@ -50,6 +50,9 @@ struct copy_status sample_copy_status(struct sample_copy *copy);
 /* Returns a description of a lasting failure in the arena, or an empty string. */
 struct str sample_copy_describe_failure(struct sample_copy *copy, struct arena *arena);
 
+/* Returns true if the peers have been asked, and nothing remains to be copied from them. */
+bool sample_copy_is_complete(struct sample_copy *copy);
+
 /* Responds to a peer's call of COPY_METHOD. Fails if the request is invalid, memory is short, a
  * block is corrupt or the peer has gone. */
 MUST_CHECK bool sample_copy_serve(struct sample_copy *copy, struct str request, store_send *send,

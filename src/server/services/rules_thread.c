@@ -569,6 +569,16 @@ struct str rules_thread_describe_delay(struct rules_thread *rules, struct arena 
     return text;
 }
 
+bool rules_thread_has_kept_up(struct rules_thread *rules)
+{
+    struct rule_list *list = rules_thread_list(rules);
+    bool has_kept_up = list != NULL;
+    for (size_t i = 0; has_kept_up && i < list->n; i++)
+        has_kept_up = rule_group_has_kept_up(list->v[i]);
+    rule_list_release(list);
+    return has_kept_up;
+}
+
 /* ---- life cycle ---- */
 
 struct rules_thread *rules_thread_start(const struct rules_thread_options *options, struct err *err)

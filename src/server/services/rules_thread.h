@@ -86,6 +86,10 @@ uint64_t rules_thread_hash(const struct rules_thread *rules);
  * none. May be called on any thread. */
 struct str rules_thread_describe_delay(struct rules_thread *rules, struct arena *a);
 
+/* Returns true if every group has finished an evaluation within its interval. May be called on any
+ * thread. */
+bool rules_thread_has_kept_up(struct rules_thread *rules);
+
 /* Reports that the groups of the ruler API have changed. May be called on any thread. */
 void rules_thread_refresh(void *rules_thread);
 

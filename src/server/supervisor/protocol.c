@@ -143,19 +143,25 @@ struct group_alerts protocol_alerts_read(struct arena *a, struct str message)
 
 /* ---- status ---- */
 
+enum { CONDITIONS_UNDECIDED = BUILTIN_KINDS + 1 };
+
 void protocol_conditions_write(struct buf *out, const struct builtin_conditions *conditions)
 {
     for (uint32_t kind = 0; kind < BUILTIN_KINDS; kind++)
         pb_write_str(out, kind + 1, conditions->text[kind]);
+    pb_write_u64(out, CONDITIONS_UNDECIDED, conditions->undecided);
 }
 
 struct builtin_conditions protocol_conditions_read(struct arena *a, struct str message)
 {
     struct builtin_conditions conditions = { 0 };
-    struct pb_field fields[BUILTIN_KINDS + 1];
-    if (pb_last_fields(message, fields, ARRAY_LEN(fields)))
-        for (size_t kind = 0; kind < BUILTIN_KINDS; kind++)
-            conditions.text[kind] = utf8_repair(a, fields[kind + 1].bytes);
+    struct pb_field fields[CONDITIONS_UNDECIDED + 1];
+    if (!pb_last_fields(message, fields, ARRAY_LEN(fields)))
+        return conditions;
+
+    for (size_t kind = 0; kind < BUILTIN_KINDS; kind++)
+        conditions.text[kind] = utf8_repair(a, fields[kind + 1].bytes);
+    conditions.undecided = (uint32_t)pb_u64(&fields[CONDITIONS_UNDECIDED]);
     return conditions;
 }
 

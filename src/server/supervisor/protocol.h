@@ -87,8 +87,8 @@ void protocol_alerts_end(struct buf *out);
 struct group_alerts protocol_alerts_read(struct arena *a, struct str message);
 
 /* A MESSAGE_STATUS holds all conditions of the child. The number of a field is its enum
- * builtin_kind plus 1. The reader replaces invalid UTF-8, and its result borrows from `message` and
- * the arena. */
+ * builtin_kind plus 1, and `undecided` follows them. The reader replaces invalid UTF-8, and its
+ * result borrows from `message` and the arena. */
 void protocol_conditions_write(struct buf *out, const struct builtin_conditions *conditions);
 struct builtin_conditions protocol_conditions_read(struct arena *a, struct str message);
 

@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "alert/builtin.h"
+#include "alert/record.h"
 #include "alert/store.h"
 #include "base/mem.h"
 #include "lib/assert_values.h"
@@ -423,6 +424,158 @@ static void critical_alert_resolves_when_only_this_replica_fails(void **state)
     assert_contains(summary, "(slack[0]: timeout)");
 }
 
+/* ---- Restarts ---- */
+
+static struct alert_store *new_store(uint64_t process_id)
+{
+    return alert_store_new(&(struct alert_store_options){ .process_id = process_id });
+}
+
+/* Replaces the built-in alerts with those of a new process, whose metrics are not ready yet. */
+static void start_process(void)
+{
+    builtin_alerts_free(fixture.builtin);
+    fixture.inputs = (struct builtin_inputs){ 0 };
+    fixture.builtin =
+        builtin_alerts_new(&(struct builtin_options){ .replica = STR("east"),
+                                                      .external_url = STR("http://east"),
+                                                      .has_metrics = true,
+                                                      .resolves_restored = true,
+                                                      .keep_firing_ms = KEEP_FIRING_S * 1000,
+                                                      .flush_delay_ms = flush_delay_ms,
+                                                      .arg = &fixture });
+}
+
+/* Evaluates the alerts once a second, and stores those that are sent. */
+static void run_with_store(struct alert_store *store, int seconds)
+{
+    for (int second = 0; second < seconds; second++) {
+        fixture.sent_count = 0;
+        run_for_s(1);
+        for (size_t i = 0; i < fixture.sent_count; i++) {
+            struct alert_slot *slot;
+            fixture.sent[i].group = ALERT_GROUP_BUILTIN;
+            alert_store_put(store, wall_time(), &fixture.sent[i], &slot);
+        }
+    }
+}
+
+/* Passes all alerts through their encoding for the disk or for peers. */
+static void transfer_alerts(const struct alert_store *from, struct alert_store *to,
+                            enum alert_origin origin)
+{
+    struct alert_slot *slot;
+    for (uint32_t cursor = 0; (slot = alert_store_next(from, &cursor)) != NULL;) {
+        struct buf encoded = { 0 };
+        alert_record_write(&encoded, slot->fp, slot->reports, slot->value,
+                           origin == ALERT_FROM_DISK ? ALERT_TO_DISK : ALERT_TO_PEERS);
+        struct str rest = buf_view(&encoded), bytes;
+        struct alert_record record;
+        assert_true(alert_snapshot_next(&rest, &bytes));
+        assert_true(alert_record_parse(&fixture.arena, bytes, &record, &(struct err){ 0 }));
+        alert_store_merge(to, wall_time(), &record.update, origin, &slot);
+        buf_deinit(&encoded);
+    }
+}
+
+/* Frees the store, and returns that of the next process. */
+static struct alert_store *restart(struct alert_store *old, uint64_t process_id)
+{
+    struct alert_store *store = new_store(process_id);
+    transfer_alerts(old, store, ALERT_FROM_DISK);
+    alert_store_restored(store, wall_time(), wall_time());
+    alert_store_free(old);
+    start_process();
+    return store;
+}
+
+static const struct alert_slot *only_alert(const struct alert_store *store)
+{
+    assert_int_equal(alert_store_count(store), 1);
+    return alert_store_next(store, &(uint32_t){ 0 });
+}
+
+static enum alert_state only_state(const struct alert_store *store)
+{
+    return alert_slot_state(only_alert(store), wall_time());
+}
+
+/* The second process still has the fault, and the third does not. */
+static void restored_alert_resolves_once_its_condition_is_checked(void **state)
+{
+    (void)state;
+    struct alert_store *store = new_store(/*process_id=*/10);
+    for (uint64_t process_id = 20; process_id <= 30; process_id += 10) {
+        fixture.inputs.config_error = STR("No such file.");
+        run_with_store(store, 5);
+        store = restart(store, process_id);
+    }
+
+    run_with_store(store, 100);
+    assert_int_equal(only_state(store), ALERT_FIRING);
+
+    fixture.inputs.metrics_ready = true;
+    run_with_store(store, 1);
+    assert_int_equal(only_state(store), ALERT_RESOLVED);
+
+    run_with_store(store, 100);
+    const struct labels annotations = alert_annotations(only_alert(store)->value, &fixture.arena);
+    assert_str(labels_get(annotations, STR("description")), "No such file.");
+    alert_store_free(store);
+}
+
+static void restored_alert_waits_while_its_condition_is_undecided(void **state)
+{
+    (void)state;
+    struct alert_store *store = new_store(/*process_id=*/10);
+    fixture.inputs.metrics.text[BUILTIN_RULE_GROUP_BEHIND] = STR("Slow.");
+    run_with_store(store, 1);
+    store = restart(store, /*process_id=*/20);
+
+    fixture.inputs.metrics_ready = true;
+    fixture.inputs.metrics.undecided = 1u << BUILTIN_RULE_GROUP_BEHIND;
+    run_with_store(store, 100);
+    assert_int_equal(only_state(store), ALERT_FIRING);
+
+    fixture.inputs.metrics.undecided = 0;
+    run_with_store(store, 1);
+    assert_int_equal(only_state(store), ALERT_RESOLVED);
+    alert_store_free(store);
+}
+
+static void restored_alert_about_an_event_fires_until_it_expires(void **state)
+{
+    (void)state;
+    struct alert_store *store = new_store(/*process_id=*/10);
+    fixture.inputs.rejections.critical = STR("The mail server rejected a@x.");
+    run_with_store(store, 1);
+    store = restart(store, /*process_id=*/20);
+
+    fixture.inputs.metrics_ready = true;
+    run_with_store(store, BUILTIN_LIFETIME_MS / 1000 - 1);
+
+    assert_int_equal(only_state(store), ALERT_FIRING);
+    alert_store_free(store);
+}
+
+static void restart_leaves_the_alert_of_a_peer_unchanged(void **state)
+{
+    (void)state;
+    struct alert_store *peer = new_store(/*process_id=*/10), *store = new_store(/*process_id=*/20);
+    fixture.inputs.config_error = STR("No such file.");
+    run_with_store(peer, 1);
+    transfer_alerts(peer, store, ALERT_FROM_PEER);
+    store = restart(store, /*process_id=*/30);
+
+    fixture.inputs.metrics_ready = true;
+    run_with_store(store, 100);
+
+    assert_int_equal(only_state(store), ALERT_FIRING);
+    assert_int_equal(only_alert(store)->reports->n, 1);
+    alert_store_free(store);
+    alert_store_free(peer);
+}
+
 static void delivery_error_names_the_status_or_else_the_cause(void **state)
 {
     (void)state;
@@ -516,6 +669,10 @@ int main(void)
         TEST(differing_delivery_fires_after_15_minutes),
         TEST(failing_receiver_has_an_alert_until_its_warning_ends),
         TEST(critical_alert_resolves_when_only_this_replica_fails),
+        TEST(restored_alert_resolves_once_its_condition_is_checked),
+        TEST(restored_alert_waits_while_its_condition_is_undecided),
+        TEST(restored_alert_about_an_event_fires_until_it_expires),
+        TEST(restart_leaves_the_alert_of_a_peer_unchanged),
         TEST(delivery_error_names_the_status_or_else_the_cause),
         TEST(receiver_beyond_the_limit_waits_for_an_alert_to_end),
         TEST(other_alertnames_are_not_builtin),

@@ -54,7 +54,8 @@ static void conditions_between_processes_round_trip_as_valid_utf8(void **state)
 {
     (void)state;
     const struct builtin_conditions sent = { .text[BUILTIN_CONFIG_INVALID] = STR("Invalid."),
-                                             .text[BUILTIN_DISK_NEARLY_FULL] = STR("\xff") };
+                                             .text[BUILTIN_DISK_NEARLY_FULL] = STR("\xff"),
+                                             .undecided = 1u << BUILTIN_RULE_GROUP_BEHIND };
     struct buf message = { 0 };
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -64,6 +65,7 @@ static void conditions_between_processes_round_trip_as_valid_utf8(void **state)
     assert_true(str_eq(got.text[BUILTIN_CONFIG_INVALID], STR("Invalid.")));
     assert_true(str_eq(got.text[BUILTIN_DISK_NEARLY_FULL], STR("\xef\xbf\xbd")));
     assert_int_equal(got.text[BUILTIN_LOAD_SHEDDING].n, 0);
+    assert_int_equal(got.undecided, sent.undecided);
     buf_deinit(&message);
     arena_deinit(&a);
 }
