@@ -413,8 +413,8 @@ struct periods model_may_refute(const struct judge *judge, size_t alert, int64_t
     struct periods result = { 0 };
     FOR_EACH (report, history->reports) {
         const struct receipt_times received = receipts_in_cluster(judge, report);
-        if (report->state != REPORT_FIRING || !report->sender || received.last_ms < given_ms ||
-            report->starts_ms > given_ms || !may_follow_end(judge, report))
+        if (report->state != REPORT_FIRING || !report->sender || report->starts_ms > given_ms ||
+            !may_follow_end(judge, report))
             continue;
 
         /* It counts until it expires, or until every replica has the resolution of its firing. */
