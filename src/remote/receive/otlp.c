@@ -736,8 +736,9 @@ static bool store_histogram(struct ingest *ingest, const struct message *point)
     for (size_t i = 0; ok && i < bounds.n && i < counts.n; i++) {
         const double bound = f64_from_bits(bounds.v[i]);
         cumulative += counts.v[i];
-        if (bound != HUGE_VAL) /* The +Inf bucket always comes from the count. */
-            ok = store_bucket(ingest, bound, cumulative);
+        ok = store_bucket(ingest, bound, cumulative);
+        if (bound == HUGE_VAL) /* As in Prometheus, this takes the place of the implicit bucket. */
+            return ok;
     }
     return ok && store_bucket(ingest, HUGE_VAL, pb_u64(&point->slots[SLOT_COUNT]));
 }
