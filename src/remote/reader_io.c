@@ -128,6 +128,7 @@ struct storage *remote_reader_storage(struct remote_reader *reader, struct arena
 void remote_reader_apply(struct remote_reader *reader, const struct remote_read_config *configs,
                          size_t n, struct labels external, void *owner)
 {
+    http_blocking_reset(reader->http); /* Prometheus also connects again after a reload. */
     reader->options.retain(owner);
     mutex_lock(&reader->lock);
     void *before = reader->owner;

@@ -243,6 +243,15 @@ void remote_sender_apply(struct remote_sender *sender, const struct remote_write
     struct progress *resume_from = mem_alloc_array(n, sizeof *resume_from);
     struct err err = { 0 };
 
+    if (!sender->applied) {
+        sender->start_position = sender->options.log_end(sender->options.arg);
+        sender->started_at = loop_now(sender->options.loop);
+    }
+
+    /* As in Prometheus, even an unchanged entry connects again, and so follows a name that has a
+     * new address. */
+    http_client_reset(sender->client);
+
     if (n && !fs_mkdir_all(sender->options.fs, sender->options.dir, &err))
         log_error("Failed to save remote write progress", LOG_ERR(&err));
     for (size_t i = 0; i < n; i++) {

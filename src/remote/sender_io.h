@@ -6,7 +6,8 @@
  *   WAL -> relabeling -> batches per shard -> one request per shard -> progress file
  *
  * Progress advances when a request is accepted or permanently rejected. A reload does not interrupt
- * unchanged entries, and a changed entry resumes at its previous position.
+ * unchanged entries, and a changed entry resumes at its previous position. Both use new connections
+ * for their next requests.
  *
  * All functions must be called on the thread of the event loop unless stated otherwise. The
  * corresponding upstream code is storage/remote/write.go and queue_manager.go. */

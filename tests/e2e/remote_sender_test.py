@@ -8,6 +8,7 @@ import shutil
 import signal
 import time
 
+import pytest
 from harness import LONG_RUN, TOCSIN, Process, call, free_port, get_json, run, scratch, wait_for
 from http_lib import HttpHandler, HttpServer
 from tsdb_lib import Store, metric, write
@@ -303,6 +304,41 @@ def test_remote_write_is_the_same_with_and_without_keep_alive():
     ), requested
     assert metric(sender.port, "prometheus_remote_storage_samples_failed_total") == 1
     assert metric(sender.port, "prometheus_remote_storage_samples_retried_total") == 2
+
+
+@pytest.mark.parametrize("client", [{}, {"basic_auth": {"username": "u"}}], ids=["plain", "auth"])
+def test_reload_connects_remote_write_and_read_again(client):
+    """Prometheus 3.14 does so even for unchanged entries, and thus follows a name that has moved.
+    Requests with credentials use the general HTTP client, and others the keep-alive client.
+    """
+    connections = {"/write": [], "/read": []}
+
+    class Endpoint(HttpHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_POST(self):
+            self.read_body()
+            connections[self.path].append(self.client_address)
+            self.respond(200)
+
+    url = HttpServer(Endpoint).url
+    config = {
+        "remote_write": [
+            {"url": url + "/write", "queue_config": {"batch_send_deadline": "10ms"}, **client}
+        ],
+        "remote_read": [{"url": url + "/read", "read_recent": True, **client}],
+    }
+    sender = Store(TOCSIN, scratch(), json.dumps(config), extra=["--web.enable-lifecycle"])
+    for n in range(6):
+        if n == 3:
+            assert call(sender.port, "POST", "/-/reload").status == 200
+        write(sender.port, [({"__name__": f"m{n}"}, [(int(time.time() * 1000), 1)])])
+        wait_for(f"request {n}", lambda n=n: len(connections["/write"]) > n)
+        sender.get("/api/v1/query", query=f"m{n}")
+
+    for used in connections.values():
+        assert used[1] == used[2] and used[4] == used[5]
+        assert not set(used[:3]) & set(used[3:])
 
 
 def test_agent_mode_scrapes_and_sends_but_rejects_queries():

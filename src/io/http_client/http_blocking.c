@@ -12,11 +12,13 @@ struct pooled_client {
     struct pooled_client *next;
     struct loop *loop;
     struct http_client *client;
+    uint64_t resets; /* The pool's count when this client was last used. */
 };
 struct http_blocking {
     struct mutex lock; /* Protects the free list. Lock rank: 1. */
     struct pooled_client *free;
     struct buf name, user_agent;
+    _Atomic uint64_t resets;
 };
 
 /* The state of one blocking wait. */
@@ -50,6 +52,11 @@ static struct pooled_client *acquire_client(struct http_blocking *pool)
     }
     loop_run_once(pooled->loop,
                   /*timeout_ms=*/0); /* Running one iteration makes this thread the loop's owner. */
+
+    const uint64_t resets = atomic_load(&pool->resets);
+    if (pooled->resets != resets)
+        http_client_reset(pooled->client);
+    pooled->resets = resets;
     return pooled;
 }
 
@@ -179,6 +186,11 @@ struct http_blocking *http_blocking_new(const char *name, struct str user_agent)
     buf_c(&pool->name, name);
     buf_str(&pool->user_agent, user_agent);
     return pool;
+}
+
+void http_blocking_reset(struct http_blocking *pool)
+{
+    atomic_fetch_add(&pool->resets, 1);
 }
 
 void http_blocking_free(struct http_blocking *pool)

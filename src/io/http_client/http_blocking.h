@@ -18,6 +18,10 @@ struct http_blocking *http_blocking_new(const char *name, struct str user_agent)
 /* Frees the pool. No call may be in progress. Accepts NULL. */
 void http_blocking_free(struct http_blocking *pool);
 
+/* Makes calls that start later use new connections, like http_client_reset(). May be called on any
+ * thread. */
+void http_blocking_reset(struct http_blocking *pool);
+
 /* Sends all calls and returns when each has ended. Their done callbacks run on this thread, and a
  * truncated response is reported as not arrived.
  *

@@ -115,7 +115,7 @@ void metadata_configure(struct queue_manager *manager)
 {
     /* The first configuration is applied before metadata_start() has set up the request. */
     if (manager->metadata.post.loop)
-        post_set_auth(&manager->metadata.post, manager->auth);
+        post_reload(&manager->metadata.post, manager->auth);
 }
 
 void metadata_stop(struct queue_manager *manager)

@@ -106,6 +106,11 @@ static void handle_response(void *arg, const struct http_result *result)
     struct str text = str_trim(result->body);
     err_set(&out.err, ERR_INVALID, "server returned HTTP status %.*s: %.*s",
             STR_ARG(result->status_text), STR_ARG(text));
+    if (result->status == 500 && post->may_give_up && post->may_give_up(post->arg)) {
+        out.end = POST_GIVEN_UP;
+        finish_request(post, &out);
+        return;
+    }
     if (result->status / 100 == 5 ||
         (result->status == 429 && post->config->queue.retry_on_http_429)) {
         const struct str retry_after = http_header_get(result->headers, result->headers_count,
@@ -199,7 +204,9 @@ static bool send_by_keepalive(struct post *post, struct http_header *headers)
     for (size_t i = 0; i < n; i++)
         is_eligible = is_eligible && http_header_name_valid(headers[i].name) &&
                       http_header_value_valid(headers[i].value);
-    const bool may_reuse = is_eligible && str_eq(call->url, buf_view(&post->keepalive_url));
+    const bool may_reuse =
+        is_eligible && !post->reloaded && str_eq(call->url, buf_view(&post->keepalive_url));
+    post->reloaded = false;
 
     if (post->keepalive && !(may_reuse && keepalive_client_is_open(post->keepalive)))
         close_keepalive(post);
@@ -300,11 +307,12 @@ static void begin_attempt(struct post *post)
         on_auth_ready(post, /*err=*/NULL);
 }
 
-void post_set_auth(struct post *post, struct remote_auth *auth)
+void post_reload(struct post *post, struct remote_auth *auth)
 {
     if (post->waiting)
         credential_waiter_cancel(&post->wait);
     post->auth = auth;
+    post->reloaded = true;
     if (post->waiting)
         begin_attempt(post);
 }

@@ -19,13 +19,14 @@ enum post_end {
     /* The endpoint does not support version 2.0: it returned 415, or 2xx without the headers that
      * count written samples. */
     POST_UNSUPPORTED,
-    POST_EMPTY, /* No samples were left to send on a retry. */
+    POST_GIVEN_UP, /* The status was 500, and may_give_up() returned true. */
+    POST_EMPTY,    /* No samples were left to send on a retry. */
 };
 struct post_result {
     enum post_end end;
     bool counted;        /* The response reported how much was written. */
     uint64_t written[3]; /* Samples, histograms and exemplars, in this order. */
-    struct err err;      /* Set if the request was rejected or unsupported. */
+    struct err err;      /* Set if the request was rejected, unsupported or given up. */
 };
 struct post {
     /* The caller sets the fields from here to `arg`. */
@@ -39,6 +40,9 @@ struct post {
 
     /* Called after a failed attempt, before the backoff. */
     void (*on_failure)(void *arg, const struct err *why, int64_t pause_ms);
+
+    /* Optional. Called after a response with status 500. Returns true to end the request. */
+    bool (*may_give_up)(void *arg);
 
     /* Called before a retry, and may encode the body again. Returns false if nothing is left to
      * send. */
@@ -70,6 +74,7 @@ struct post {
     bool redirected; /* The last response through the HTTP client involved a redirect. */
     bool failing;    /* The last attempt failed, and a retry follows. */
     bool waiting;    /* The request is waiting for credentials. */
+    bool reloaded;   /* The next attempt must not use the keep-alive connection. */
 };
 
 /* Initializes the private fields, which must be zero. Call it once. */
@@ -79,8 +84,9 @@ void post_init(struct post *post);
  * function returns. */
 void post_start(struct post *post);
 
-/* Replaces the authentication state. Call it before the previous state is freed. */
-void post_set_auth(struct post *post, struct remote_auth *auth);
+/* Replaces the authentication state after a reload, and ends the use of the keep-alive connection.
+ * Call it before the previous state is freed. */
+void post_reload(struct post *post, struct remote_auth *auth);
 
 /* Cancels the request in flight, if any, without calling `done`. */
 void post_cancel(struct post *post);

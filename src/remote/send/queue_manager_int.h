@@ -12,6 +12,9 @@
  *   configuration only between attempts.
  * - FE5: Shards wait for each other at a timestamp called the horizon, because an endpoint rejects
  *   samples that are an hour older than its newest one.
+ * - FE6: A restart unblocks an endpoint that answers old samples with status 500. From a minute
+ *   after the start, such a response ends a request whose samples an earlier process stored. These
+ *   never share a batch with later samples.
  *
  * Each shard buffers about queue_config.capacity items in addition to the request in flight. */
 #ifndef TOCSIN_REMOTE_SEND_QUEUE_MANAGER_INT_H
@@ -36,6 +39,11 @@ struct remote_sender {
 
     /* A configuration has been applied, so the progress files were written by this process. */
     bool applied;
+
+    /* The end of the WAL and the time when the first configuration was applied (FE6). */
+    struct tail_position start_position;
+    mono_ms started_at;
+
     struct moving_rate in;
     struct loop_timer tick, gather;
     struct loop_call wake;
@@ -123,7 +131,7 @@ struct queue_manager {
     uint32_t batches_opened;
     struct loop_timer deadline;
     bool flushing;
-    mono_ms warned_at;
+    mono_ms warned_at, gave_up_at; /* When a retry and a loss under FE6 were last logged. */
 
     struct queue_resharding resharding;
     struct queue_metadata metadata;
@@ -173,7 +181,7 @@ bool shards_idle(const struct queue_manager *manager);
 /* Sends the batches that are due, arms the timer for the next deadline and updates the gauges. */
 void shards_send_due(struct queue_manager *manager);
 
-/* Passes the new authentication state to the shards after a reload. */
+/* Calls post_reload() for each shard. */
 void shards_configure(struct queue_manager *manager);
 
 /* Returns the shard of a series. The common case of one shard avoids the division. */
@@ -209,8 +217,8 @@ void queue_manager_save(struct queue_manager *manager);
 void queue_manager_adopt_config(const struct queue_manager *manager, struct post *post,
                                 void **owner);
 
-/* Updates the entries of all shards in the existing progress file. */
-void queue_manager_update_progress(const struct queue_manager *manager);
+/* Updates the entries of all shards in the progress file, and rewrites it if that failed before. */
+void queue_manager_update_progress(struct queue_manager *manager);
 
 /* ---- metadata_io.c ---- */
 

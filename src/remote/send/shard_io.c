@@ -9,6 +9,9 @@
 
 #define WARN_INTERVAL_MS 60000
 
+/* For this long after the start, status 500 is retried for samples of any age (FE6). */
+#define STARTUP_RETRY_MS 60000
+
 /* The age at which the family table is refreshed: normally, and after a lookup has failed. */
 #define FAMILIES_AGE_MS        60000
 #define FAMILIES_MISSED_AGE_MS 5000
@@ -39,11 +42,18 @@ static size_t max_samples_per_send(const struct queue_manager *manager)
     return (size_t)manager->config->queue.max_samples_per_send;
 }
 
-/* Returns whether a batch must end here, so that the request that was in flight in an earlier
- * process is repeated with the same samples. */
+static bool precedes_start(const struct shard *shard, struct item_position position)
+{
+    return tail_position_cmp(position.record, shard->manager->sender->start_position) < 0;
+}
+
+/* Returns whether a batch must end here, because the samples of earlier processes end (FE6), or so
+ * that the request that was in flight in one of them is repeated with the same samples. */
 static bool is_boundary(const struct shard *shard, const struct out_batch *batch,
                         struct item_position position)
 {
+    if (precedes_start(shard, batch->first) && !precedes_start(shard, position))
+        return true;
     return item_position_cmp(batch->first, shard->in_flight_end) < 0 &&
            item_position_cmp(position, shard->in_flight_end) >= 0;
 }
@@ -123,8 +133,11 @@ static void update_shard_progress(const struct shard *shard)
                   LOG_STR("remote_name", shard->manager->name), LOG_ERR(&err));
 }
 
-void queue_manager_update_progress(const struct queue_manager *manager)
+void queue_manager_update_progress(struct queue_manager *manager)
 {
+    /* The file could not be replaced, for example because the disk was full at startup. */
+    if (!manager->file.file)
+        queue_manager_save(manager);
     for (size_t i = 0; i < manager->shards_count; i++)
         update_shard_progress(manager->shards[i]);
 }
@@ -250,6 +263,16 @@ static void fall_back(struct shard *shard, const struct post_result *result)
     post_start(&shard->post);
 }
 
+/* Returns whether a recurring message is due, and then sets *logged_at to the current time. */
+static bool should_log(const struct queue_manager *manager, mono_ms *logged_at)
+{
+    const mono_ms now = loop_now(manager->sender->options.loop);
+    if (logged_at->ms != 0 && mono_before(now, mono_add(*logged_at, WARN_INTERVAL_MS)))
+        return false;
+    *logged_at = now;
+    return true;
+}
+
 /* Counts the items that the endpoint did not store. If the response has no written counts, its
  * status applies to all items. */
 static void count_failures(struct shard *shard, const struct post_result *result)
@@ -276,6 +299,10 @@ static void count_failures(struct shard *shard, const struct post_result *result
         log_error("Remote write endpoint rejected request, not retrying",
                   LOG_STR("remote_name", manager->name), LOG_STR("url", manager->url),
                   LOG_INT("count", failed), LOG_ERR(&result->err));
+    if (result->end == POST_GIVEN_UP && should_log(manager, &manager->gave_up_at))
+        log_error("Dropping samples from before the restart that the remote write endpoint refuses",
+                  LOG_STR("remote_name", manager->name), LOG_STR("url", manager->url),
+                  LOG_ERR(&result->err));
 }
 
 /* Accounts for a finished request, starts the next one, and resumes reading if that was
@@ -324,12 +351,19 @@ static void on_retryable_error(void *arg, const struct err *why, int64_t pause_m
         counter_add(manager->stats.counters[QUEUE_STAT_RETRIED + i], shard->message.sent.of[i]);
     manager->resharding.not_before = mono_max(manager->resharding.not_before, until);
 
-    if (manager->warned_at.ms == 0 ||
-        !mono_before(now, mono_add(manager->warned_at, WARN_INTERVAL_MS))) {
+    if (should_log(manager, &manager->warned_at))
         log_warn("Failed to send remote write request, retrying",
                  LOG_STR("remote_name", manager->name), LOG_STR("url", manager->url), LOG_ERR(why));
-        manager->warned_at = now;
-    }
+}
+
+/* Decides whether status 500 ends the request in flight (FE6). */
+static bool may_give_up(void *arg)
+{
+    const struct shard *shard = arg;
+    const struct remote_sender *sender = shard->manager->sender;
+    const mono_ms retry_until = mono_add(sender->started_at, STARTUP_RETRY_MS);
+    return precedes_start(shard, shard->sending->first) &&
+           !mono_before(loop_now(sender->options.loop), retry_until);
 }
 
 /* Encodes the batch again if some of its samples have become too old. Returns false if all have. */
@@ -416,6 +450,7 @@ void shards_make(struct queue_manager *manager, size_t n, const struct progress 
                                      .user_agent = manager->sender->options.user_agent,
                                      .auth = manager->auth,
                                      .on_failure = on_retryable_error,
+                                     .may_give_up = may_give_up,
                                      .before_retry = prepare_retry,
                                      .on_attempt = on_attempt_done,
                                      .done = on_done,
@@ -457,5 +492,5 @@ void shards_free(struct queue_manager *manager)
 void shards_configure(struct queue_manager *manager)
 {
     for (size_t i = 0; i < manager->shards_count; i++)
-        post_set_auth(&manager->shards[i]->post, manager->auth);
+        post_reload(&manager->shards[i]->post, manager->auth);
 }
