@@ -15,6 +15,7 @@
 #include "discovery/stats.h"
 #include "io/http_client/http_blocking.h"
 #include "io/os/clock_io.h"
+#include "io/os/disk_space.h"
 #include "io/os/fs_posix.h"
 #include "server/services/alert_delivery.h"
 #include "server/services/local_api.h"
@@ -498,7 +499,8 @@ static bool open_storage(void *arg, struct err *err)
         .is_held = role->uploader ? uploader_holds_block : NULL,
         .held_arg = role->uploader,
         .agent_mode = role->is_stateless,
-        .wal_max_bytes = role->is_stateless ? STATELESS_WAL_BYTES_MAX : 0
+        .wal_max_bytes = role->is_stateless ? STATELESS_WAL_BYTES_MAX : 0,
+        .available_bytes = disk_space_available_bytes,
     };
 
     if (!fs_mkdir_all(fs_posix(), options->data_dir, err) ||

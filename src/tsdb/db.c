@@ -162,7 +162,7 @@ static void scan_deinit(struct scan *scan)
     mem_free(scan->unreadable);
 }
 
-static uint64_t head_bytes(struct tsdb *db)
+uint64_t tsdb_head_bytes(struct tsdb *db)
 {
     static const char *const dirs[] = { NAME_WAL, NAME_WBL, NAME_CHUNKS_HEAD };
     uint64_t total = 0;
@@ -198,8 +198,8 @@ static void mark_for_deletion(struct tsdb *db, const struct scan *scan, bool *to
     const uint64_t bytes_max = atomic_load(&db->retention_bytes);
     const int64_t age_max_ms = atomic_load(&db->retention_ms);
     bool by_time = false, by_size = false;
-    plan_retention(metas, sizes, scan->blocks_count, bytes_max ? head_bytes(db) : 0, age_max_ms,
-                   bytes_max, to_delete);
+    plan_retention(metas, sizes, scan->blocks_count, bytes_max ? tsdb_head_bytes(db) : 0,
+                   age_max_ms, bytes_max, to_delete);
 
     for (size_t i = 0; i < scan->blocks_count; i++) {
         /* Spare the blocks that the owner still needs. For the other expired blocks, find out which
@@ -544,7 +544,7 @@ uint64_t tsdb_retention_room_bytes(struct tsdb *db, int64_t maxt)
     if (bytes_max == 0)
         return UINT64_MAX;
 
-    uint64_t newer_bytes = head_bytes(db);
+    uint64_t newer_bytes = tsdb_head_bytes(db);
     struct block_list newer = tsdb_blocks(db, maxt, INT64_MAX);
     for (size_t i = 0; i < newer.n; i++)
         newer_bytes += newer.v[i]->size_bytes;

@@ -23,6 +23,7 @@ struct tsdb_stats {
     struct histogram compaction_seconds, tombstone_seconds;
     struct counter wal_records, wal_writes_failed, wal_truncations, wal_truncations_failed,
         wal_syncs;
+    struct counter unsent_segments_dropped;
 };
 
 /* References to blocks, sorted by start time. Release them with tsdb_blocks_release(). */
@@ -90,6 +91,9 @@ static inline bool tsdb_is_held(const struct tsdb *db, const struct block_meta *
 struct block_list tsdb_blocks(struct tsdb *db, int64_t mint, int64_t maxt);
 extern const struct storage_admin_ops tsdb_admin_ops;
 void tsdb_blocks_release(struct block_list *blocks);
+
+/* Returns the size of the WAL, the WBL and chunks_head. May be called on any thread. */
+uint64_t tsdb_head_bytes(struct tsdb *db);
 
 /* Rescans the data directory. Opens new blocks, and deletes blocks that were replaced, are marked
  * deletable or exceed the retention. A block that does not open is logged and skipped. Fails only

@@ -122,6 +122,8 @@ static bool compact_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
     } else {
         counter_add(&db->stats.compactions_failed, 1);
         log_error("Compaction of the head failed", LOG_ERR(&err));
+        if (err.code == ERR_LIMIT)
+            wal_retention_drop_summaries(db);
     }
 
     block_meta_deinit(&meta);
@@ -133,8 +135,7 @@ static void truncate_wal(struct tsdb *db, int64_t mint)
     struct wal_truncation truncation;
     struct err err = { 0 };
     if (!head_plan_wal_truncation(&db->head, &truncation, &err) ||
-        !wal_retention_prepare(db, &truncation, &err) ||
-        !head_truncate_wal(&db->head, &truncation, mint, &err))
+        !wal_retention_truncate(db, &truncation, mint, &err))
         log_error("Failed to truncate the WAL", LOG_ERR(&err));
     map64_deinit(&truncation.keep);
 }
@@ -145,8 +146,7 @@ void tsdb_watch_files(struct tsdb *db, enum wal_check how)
     struct wal_truncation truncation = { 0 };
     struct err err = { 0 };
     if (head_watch_files(head, how, &truncation) &&
-        (!wal_retention_prepare(db, &truncation, &err) ||
-         !head_truncate_wal(head, &truncation, time_load(&head->min_valid), &err)))
+        !wal_retention_truncate(db, &truncation, time_load(&head->min_valid), &err))
         log_error("Failed to rewrite the WAL from memory", LOG_ERR(&err));
     map64_deinit(&truncation.keep);
 }
@@ -417,7 +417,7 @@ void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
     mutex_lock(&db->work);
     flush_buffered(db);
     tsdb_watch_files(db, WAL_CHECK_PERIODIC);
-    wal_retention_sweep(db);
+    wal_retention_maintain(db);
     head_collect_ooo(head);
     head_collect(head);
 
@@ -436,6 +436,7 @@ void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
     }
     if (truncated_to != INT64_MIN && !stopped(stop)) {
         truncate_wal(db, truncated_to);
+        wal_retention_maintain(db); /* More segments have become backlog. */
         struct err err = { 0 };
         if (!tsdb_flush_out_of_order(db, now, &err))
             log_error("Compaction of out-of-order data failed", LOG_ERR(&err));

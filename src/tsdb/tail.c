@@ -272,12 +272,22 @@ static struct tail_position current_position(const struct tsdb_tail *tail)
     return (struct tail_position){ tail->segment, tail->offset };
 }
 
+/* Returns whether the current segment has been given up. It may have been emptied while the tail
+ * had it open, which looks like corruption. */
+static bool was_dropped(const struct tsdb_tail *tail)
+{
+    struct tsdb *db = tail->db;
+    return !tail->in_checkpoint &&
+           !fs_exists(db->fs, TSDB_SEGMENT_PATH(db, NAME_WAL, tail->segment)) &&
+           !fs_exists(db->fs, TSDB_SEGMENT_PATH(db, NAME_WAL_SUMMARIES, tail->segment));
+}
+
 /* Skips the rest of a corrupt or missing segment (T5). Returns false if it is the current segment,
  * in which case reading continues with the records that are written from now on. */
 static bool skip_segment(struct tsdb_tail *tail, const struct err *cause)
 {
     const struct tail_position end = tsdb_tail_end(tail->db);
-    if (cause->code == ERR_CORRUPT)
+    if (cause->code == ERR_CORRUPT && !was_dropped(tail))
         log_warn("Remote write is skipping a corrupt part of the WAL", LOG_ERR(cause));
     tail->skipped |= !tail->in_checkpoint && tail->segment >= tail->start.segment;
 

@@ -57,6 +57,10 @@ struct tsdb_options {
      * retains nothing for them. */
     uint64_t wal_max_bytes;
 
+    /* Optional. Returns the free space of the file system that holds dir, or UINT64_MAX if it is
+     * unknown. The data that is retained for tails is given up when that runs short. */
+    uint64_t (*available_bytes)(struct str dir);
+
     /* How much the WAL and the head chunks may each buffer in memory while the disk is full; 0
      * means 256 MiB. */
     uint64_t stalled_max_bytes;
@@ -177,9 +181,9 @@ MUST_CHECK bool tsdb_tail_open(struct tsdb *db, const struct tail_position *from
 struct tail_position tsdb_tail_end(struct tsdb *db);
 
 /* Sets the positions at which tails may be reopened; the array is copied. The data after them is
- * retained in the WAL or, beyond the size limit in the options, is read back from the blocks. If
- * that limit is set, the WAL is not truncated before the first call. May be called on any
- * thread. */
+ * retained in the WAL or, beyond the size limit in the options and on a disk that is short of
+ * space, is read back from the blocks. If that limit is set, the WAL is not truncated before the
+ * first call. May be called on any thread. */
 void tsdb_set_tail_positions(struct tsdb *db, const struct tail_position *v, size_t n);
 
 /* Describes one successful commit. */

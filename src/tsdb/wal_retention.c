@@ -1,4 +1,4 @@
-/* Implements WAL retention for tails (see wal_retention_int.h for invariants U1 to U5).
+/* Implements WAL retention for tails (see wal_retention_int.h for invariants U1 to U7).
  *
  * Before a truncation, a temporary tail scans the unread part of the WAL once. It writes a summary
  * of each segment that will be removed. For the segments that remain, it collects the series that
@@ -14,6 +14,9 @@
 /* The WAL counts toward retention by size. It may take at most a quarter of that limit, so that it
  * does not displace the blocks. */
 #define RETENTION_SHARE 4
+
+/* The backlog may be at most this many times as large as the space that it leaves free. */
+#define BACKLOG_PER_FREE_BYTE 4
 
 uint64_t wal_retention_unsent_bytes(struct tsdb *db, struct tail_position from)
 {
@@ -194,12 +197,12 @@ static void preserve_segment(struct unread_scan *scan)
     buf_deinit(&bytes);
 }
 
-/* Scans the WAL from `from` up to the current segment. That segment has just been started, so its
- * series are all in the head. */
+/* Scans the WAL from `from`. An ordinary truncation has just started the current segment, so its
+ * series are all in the head and it is left out. */
 static bool scan_unread(struct tsdb *db, struct wal_truncation *truncation,
                         struct tail_position from, struct err *err)
 {
-    const uint32_t live = tsdb_tail_end(db).segment;
+    const uint32_t end = tsdb_tail_end(db).segment + (truncation->frees_space ? 1 : 0);
     struct unread_scan scan = { .db = db, .truncation = truncation, .segment = from.segment };
     struct tail *tail;
     struct tail_batch batch;
@@ -211,7 +214,7 @@ static bool scan_unread(struct tsdb *db, struct wal_truncation *truncation,
     if (truncation->rewrite)
         add_head_series(&scan);
 
-    while (got && scan.segment < live) {
+    while (got && scan.segment < end) {
         ok = tail_next(tail, &batch, &got, err);
         if (!ok)
             break;
@@ -228,11 +231,28 @@ static bool scan_unread(struct tsdb *db, struct wal_truncation *truncation,
     return ok;
 }
 
-static uint64_t wal_size_limit(const struct tsdb *db)
+/* Returns the free space of the disk, or UINT64_MAX if it is unknown. Buffered records are written
+ * first. If they do not fit, the result is 0, because a quota need not show in the measurement. */
+static uint64_t available_bytes(struct tsdb *db)
+{
+    struct err err = { 0 };
+    if (!db->options.available_bytes)
+        return UINT64_MAX;
+    if (!wal_flush(&db->head.wal, &err) && err.code == ERR_LIMIT)
+        return 0;
+    return db->options.available_bytes(tsdb_dir(db));
+}
+
+/* Returns the size up to which the unread part of the WAL postpones an ordinary truncation. */
+static uint64_t wal_size_limit(struct tsdb *db)
 {
     ASSERT(db->options.wal_max_bytes > 0);
-    uint64_t share = atomic_load(&db->retention_bytes) / RETENTION_SHARE;
-    return share && share < db->options.wal_max_bytes ? share : db->options.wal_max_bytes;
+    const uint64_t share = atomic_load(&db->retention_bytes) / RETENTION_SHARE;
+    const uint64_t available = available_bytes(db);
+    uint64_t limit = db->options.wal_max_bytes;
+    if (share)
+        limit = min_u64(share, limit);
+    return available < limit / BACKLOG_PER_FREE_BYTE ? available * BACKLOG_PER_FREE_BYTE : limit;
 }
 
 /* Prepares the rewrite of a corrupt WAL (U5). A failed scan does not prevent the rewrite. */
@@ -249,7 +269,8 @@ static bool prepare_rewrite(struct tsdb *db, struct wal_truncation *truncation,
     return true;
 }
 
-bool wal_retention_prepare(struct tsdb *db, struct wal_truncation *truncation, struct err *err)
+/* Reduces the truncation, or summarizes the unread segments that it removes. */
+static bool prepare_truncation(struct tsdb *db, struct wal_truncation *truncation, struct err *err)
 {
     struct tail_position from;
     struct wal_start start;
@@ -271,18 +292,52 @@ bool wal_retention_prepare(struct tsdb *db, struct wal_truncation *truncation, s
     if (truncation->rewrite)
         return prepare_rewrite(db, truncation, from, err);
 
-    if (removes_unread) {
+    if (removes_unread && !truncation->frees_space) {
+        const uint64_t limit = wal_size_limit(db);
+
         /* An agent cannot recover samples from blocks, so it removes only as much as the limit
          * requires. */
         while (db->options.agent_mode && from.segment <= truncation->upto &&
-               wal_retention_unsent_bytes(db, from) > wal_size_limit(db))
+               wal_retention_unsent_bytes(db, from) > limit)
             from.segment++;
         /* End the truncation before the unread segments if they fit the limit (U1). Otherwise it
          * goes ahead, and scan_unread() summarizes them (U2). */
-        if (db->options.agent_mode || wal_retention_unsent_bytes(db, from) <= wal_size_limit(db))
+        if (db->options.agent_mode || wal_retention_unsent_bytes(db, from) <= limit)
             truncation->upto = (int64_t)from.segment - 1;
+    } else if (removes_unread && (db->options.agent_mode || truncation->in_place)) {
+        /* An agent has no use for summaries, and a full disk has no room for them. */
+        from.segment = (uint32_t)truncation->upto + 1;
     }
     return wal_truncation_is_empty(truncation) || scan_unread(db, truncation, from, err);
+}
+
+/* Logs and counts segments that a tail has lost (U7). */
+static void report_dropped(struct tsdb *db, uint64_t segments, const char *reason)
+{
+    if (segments == 0)
+        return;
+    counter_add(&db->stats.unsent_segments_dropped, segments);
+    log_warn("Dropped samples that remote write has not sent", LOG_INT("wal_segments", segments),
+             LOG_CSTR("reason", reason));
+}
+
+bool wal_retention_truncate(struct tsdb *db, struct wal_truncation *truncation, int64_t mint,
+                            struct err *err)
+{
+    struct tail_position oldest;
+    struct wal_start start;
+    if (!wal_start_find(db, &start, err) || !prepare_truncation(db, truncation, err) ||
+        !head_truncate_wal(&db->head, truncation, mint, err))
+        return false;
+    if (wal_truncation_is_empty(truncation) || !oldest_tail_position(db, &oldest))
+        return true;
+
+    uint64_t dropped = 0;
+    for (int64_t segment = max_u32(oldest.segment, start.segment); segment <= truncation->upto;
+         segment++)
+        dropped += !fs_exists(db->fs, TSDB_SEGMENT_PATH(db, NAME_WAL_SUMMARIES, segment));
+    report_dropped(db, dropped, truncation->frees_space ? "disk space" : "WAL truncation");
+    return true;
 }
 
 /* ---- after a truncation ---- */
@@ -307,9 +362,15 @@ static bool is_past_retention(struct tsdb *db, struct str summary_path)
     return ok && wal_summary_newest(header) != INT64_MIN && wal_summary_newest(header) < oldest;
 }
 
-/* This also deletes summaries of segments that are still in the WAL. They were left by a failed
- * truncation or belong to a different WAL. */
-void wal_retention_sweep(struct tsdb *db)
+static uint64_t unsent_dir_bytes(struct tsdb *db)
+{
+    return wal_dir_bytes(db->fs, PATH("%.*s/" NAME_UNSENT, STR_ARG(tsdb_dir(db))));
+}
+
+/* Deletes the summaries that are no longer needed, and then the oldest ones until the rest takes at
+ * most max_bytes. A kept segment goes with its summary. Summaries of segments that are still in the
+ * WAL are not needed. They were left by a failed truncation or belong to a different WAL. */
+static void sweep(struct tsdb *db, uint64_t max_bytes)
 {
     struct wal_segments segments = { 0 };
     struct err err = { 0 };
@@ -318,21 +379,136 @@ void wal_retention_sweep(struct tsdb *db)
     if (!oldest_tail_position(db, &oldest))
         return;
 
-    bool ok =
-        wal_segments_list_with_gaps(db->fs, PATH("%.*s/" NAME_WAL_SUMMARIES, STR_ARG(tsdb_dir(db))),
-                                    &segments, &err) &&
-        (segments.n == 0 || wal_start_find(db, &start, &err));
+    const struct str summaries = PATH("%.*s/" NAME_WAL_SUMMARIES, STR_ARG(tsdb_dir(db)));
+    const struct str kept_dir = PATH("%.*s/" NAME_KEPT_SEGMENTS, STR_ARG(tsdb_dir(db)));
+    bool ok = wal_segments_list_with_gaps(db->fs, summaries, &segments, &err) &&
+              (segments.n == 0 || wal_start_find(db, &start, &err));
+    uint64_t bytes = unsent_dir_bytes(db);
+    uint64_t expired = 0, displaced = 0;
 
     for (size_t i = 0; ok && i < segments.n; i++) {
-        if (segments.v[i] >= oldest.segment && segments.v[i] < start.segment &&
-            !is_past_retention(db, TSDB_SEGMENT_PATH(db, NAME_WAL_SUMMARIES, segments.v[i])))
+        const uint32_t segment = segments.v[i];
+        const struct str summary = WAL_SEGMENT_PATH(summaries, segment);
+        const struct str kept = WAL_SEGMENT_PATH(kept_dir, segment);
+        const bool is_needed = segment >= oldest.segment && segment < start.segment;
+        if (is_needed && is_past_retention(db, summary))
+            expired++;
+        else if (is_needed && bytes > max_bytes)
+            displaced++;
+        else if (is_needed)
             continue;
-        struct str kept = TSDB_SEGMENT_PATH(db, NAME_KEPT_SEGMENTS, segments.v[i]);
+
+        bytes -= min_u64(bytes, wal_segments_bytes(db->fs, summaries, segment, segment) +
+                                    wal_segments_bytes(db->fs, kept_dir, segment, segment));
+
+        /* A blocked tail holds its segment open, so the removal alone would not free it. */
+        if (is_needed)
+            wal_segments_empty(db->fs, kept_dir, segment, segment);
         ok = (!fs_exists(db->fs, kept) || db->fs->remove(db->fs, kept, &err)) &&
-             db->fs->remove(db->fs, TSDB_SEGMENT_PATH(db, NAME_WAL_SUMMARIES, segments.v[i]), &err);
+             db->fs->remove(db->fs, summary, &err);
     }
 
+    report_dropped(db, expired, "retention");
+    report_dropped(db, displaced, "disk space");
     if (!ok)
         log_warn("Failed to remove WAL data that was kept for remote write", LOG_ERR(&err));
     wal_segments_deinit(&segments);
+}
+
+void wal_retention_drop_summaries(struct tsdb *db)
+{
+    sweep(db, /*max_bytes=*/0);
+}
+
+/* ---- yielding to the disk (U6) ---- */
+
+struct backlog { /* The segments [first, end). */
+    uint32_t first, end;
+};
+
+/* Finds the backlog. Returns true if there is one and the disk needs its space. */
+static bool find_excess_backlog(struct tsdb *db, struct backlog *out)
+{
+    const uint64_t available = available_bytes(db);
+    struct tail_position oldest;
+    struct wal_start start;
+    struct err ignored = { 0 }; /* An ordinary truncation reports an unreadable directory. */
+    if (available == UINT64_MAX || !oldest_tail_position(db, &oldest) ||
+        !wal_start_find(db, &start, &ignored))
+        return false;
+
+    struct wal_times times;
+    const uint32_t current = tsdb_tail_end(db).segment;
+    wal_times_now(&db->head.wal, &times);
+    const uint32_t first_in_head = wal_times_first_reaching(&times, time_load(&db->head.min_valid));
+    wal_times_deinit(&times);
+    *out = (struct backlog){ start.segment, min_u32(first_in_head, current) };
+    if (out->first >= out->end)
+        return false;
+
+    const uint64_t bytes =
+        wal_segments_bytes(db->fs, buf_view(&db->head.wal.dir.text), out->first, out->end - 1);
+    const uint64_t all_bytes = tsdb_head_bytes(db);
+    const uint64_t own_bytes = all_bytes - min_u64(bytes, all_bytes);
+
+    /* Ordinary truncations leave about this much behind. More remains after an endpoint has caught
+     * up or was removed. */
+    if (oldest.segment >= out->end && bytes <= 2 * own_bytes)
+        return false;
+
+    /* The next block and the next checkpoint are smaller than the rest of these files. */
+    return available < own_bytes + bytes / BACKLOG_PER_FREE_BYTE;
+}
+
+/* Removes the segments first to upto of the backlog, even from a full disk. */
+static bool remove_backlog(struct tsdb *db, uint32_t first, uint32_t upto, struct err *err)
+{
+    const int64_t mint = time_load(&db->head.min_valid);
+    struct wal_truncation truncation = { .first = first, .upto = upto, .frees_space = true };
+    bool ok = wal_retention_truncate(db, &truncation, mint, err);
+    if (!ok && err->code == ERR_LIMIT) {
+        /* The failed attempt may have left summaries, and links to the segments. */
+        sweep(db, /*max_bytes=*/UINT64_MAX);
+        *err = (struct err){ 0 };
+        truncation.in_place = true;
+        ok = wal_retention_truncate(db, &truncation, mint, err);
+    }
+
+    if (ok)
+        log_warn("Disk space is short, removed the oldest remote write backlog from the WAL",
+                 LOG_INT("first_segment", first), LOG_INT("last_segment", upto));
+    map64_deinit(&truncation.keep);
+    return ok;
+}
+
+/* Each step reads the unread part of the WAL. Doubling the number of segments keeps the steps few,
+ * and removes at most about twice as many as necessary. */
+static void shrink_backlog(struct tsdb *db)
+{
+    struct backlog backlog;
+    for (uint64_t count = 1; find_excess_backlog(db, &backlog); count *= 2) {
+        struct err err = { 0 };
+        const uint32_t end = (uint32_t)min_u64(backlog.first + count, backlog.end);
+        const bool ok = remove_backlog(db, backlog.first, end - 1, &err);
+
+        /* More segments may make room for the checkpoint. */
+        if (!ok && (err.code != ERR_LIMIT || end == backlog.end)) {
+            log_error("Failed to remove the remote write backlog from the WAL", LOG_ERR(&err));
+            return;
+        }
+        if (end == backlog.end)
+            return;
+    }
+}
+
+void wal_retention_maintain(struct tsdb *db)
+{
+    sweep(db, /*max_bytes=*/UINT64_MAX);
+    shrink_backlog(db);
+
+    /* A deleted summary loses its samples, so they may take half of the space. */
+    const uint64_t available = available_bytes(db);
+    const uint64_t bytes = unsent_dir_bytes(db);
+    if (bytes > available)
+        sweep(db, /*max_bytes=*/(bytes + available) / 2);
 }

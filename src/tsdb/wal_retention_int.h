@@ -3,8 +3,8 @@
  *
  * Invariants:
  *
- * - U1: While the unread part of the WAL is within the configured size limit, no segment that a
- *   tail needs is removed.
+ * - U1: While the unread part of the WAL is within the configured size limit and the disk has room,
+ *   no segment that a tail needs is removed.
  * - U2: Beyond the limit, a summary (wal_summary_int.h) of each removed segment is written before
  *   the checkpoint appears. A segment that contains a tail's position is also kept unchanged,
  *   because an offset between records has no equivalent in the summary.
@@ -15,24 +15,32 @@
  * - U5: A truncation that rewrites a corrupt WAL cannot be reduced, so each unread segment that it
  *   removes is both summarized and kept. An agent has no blocks in which to look up the series of a
  *   summary. Its WAL is therefore not rewritten while older segments are unread, unless the next
- *   startup would find a gap. */
+ *   startup would find a gap.
+ * - U6: What is preserved yields to the disk. The backlog, which is the segments whose samples have
+ *   all left the head, goes first. Summaries and kept segments follow if they take more space than
+ *   is free. In both cases the oldest go first.
+ * - U7: An unread segment that can no longer be read in any form is logged and counted. */
 #ifndef TOCSIN_TSDB_WAL_RETENTION_INT_H
 #define TOCSIN_TSDB_WAL_RETENTION_INT_H
 
 #include "tsdb/db_int.h"
 
-#define NAME_WAL_SUMMARIES "unsent/outlines"
-#define NAME_KEPT_SEGMENTS "unsent/segments"
+#define NAME_UNSENT        "unsent"
+#define NAME_WAL_SUMMARIES NAME_UNSENT "/outlines"
+#define NAME_KEPT_SEGMENTS NAME_UNSENT "/segments"
 
-/* Reduces the truncation so that it spares unread segments, or writes summaries of the segments
- * that it removes. If this fails, the truncation must not be carried out. The caller holds the work
- * lock. */
-MUST_CHECK bool wal_retention_prepare(struct tsdb *db, struct wal_truncation *truncation,
-                                      struct err *err);
+/* Calls head_truncate_wal(), after reducing the truncation so that it spares unread segments, or
+ * writing summaries of the segments that it removes. The caller holds the work lock. */
+MUST_CHECK bool wal_retention_truncate(struct tsdb *db, struct wal_truncation *truncation,
+                                       int64_t mint, struct err *err);
 
-/* Deletes summaries and kept segments that are no longer needed (U4). Errors are logged. The caller
- * holds the work lock. */
-void wal_retention_sweep(struct tsdb *db);
+/* Deletes summaries and kept segments that are no longer needed (U4), and gives up as much of the
+ * preserved data as the disk requires (U6). Errors are logged. The caller holds the work lock. */
+void wal_retention_maintain(struct tsdb *db);
+
+/* Deletes all summaries and kept segments, because the head could not be compacted for lack of
+ * space (U6). Errors are logged. The caller holds the work lock. */
+void wal_retention_drop_summaries(struct tsdb *db);
 
 /* Formats the path of a segment file in a subdirectory of the data directory. */
 #define TSDB_SEGMENT_PATH(db, subdir, segment)                                                     \

@@ -5,14 +5,13 @@ that a full disk only increases memory usage.
 import json
 import os
 import shutil
-import subprocess
 import time
 import urllib.parse
 
 import pytest
 
-from harness import TOCSIN, Process, call, scratch, wait_for
-from tsdb_lib import Store, dump, metric, promtool, write
+from harness import TOCSIN, call, scratch, wait_for
+from tsdb_lib import SmallDisk, Store, dump, metric, promtool, write
 
 pytestmark = [pytest.mark.extended, pytest.mark.slow]
 
@@ -248,34 +247,11 @@ def test_ingestion_continues_while_the_disk_is_full():
     """Samples stay in memory, and a log message and a metric report the condition. They are written
     when space is available, and then survive a kill. Senders that can retry get an error.
     """
-    if (
-        subprocess.run(["unshare", "-m", "true"], stderr=subprocess.DEVNULL, check=False).returncode
-        != 0
-    ):
-        pytest.skip("no mounts of its own (not root, or / is no mount point)")
-    data = scratch()
-    disk = Process(
-        [
-            "unshare",
-            "-m",
-            "sh",
-            "-c",
-            f"mount -t tmpfs -o size=4m none {data} && touch {data}/mounted && exec sleep 600",
-        ],
-        name="disk",
-    )
-    inside = f"/proc/{disk.pid}/root{data}"
-    wait_for("the small disk", lambda: os.path.exists(inside + "/mounted"))
-
-    within = ["nsenter", "-t", str(disk.pid), "-m"]
+    disk = SmallDisk("4m")
+    data, within = disk.path, disk.prefix
     store = Store(TOCSIN, data + "/data", prefix=within, extra=["--web.enable-lifecycle"])
     send_hours(store, 0, 1)
-    with open(inside + "/ballast", "wb", buffering=0) as f:
-        try:
-            while True:
-                f.write(bytes(4096))
-        except OSError:
-            pass
+    disk.fill()
     send_hours(store, 1, 4, status=500)
     want = contents(store)
     assert count(want) == 16 * 120, count(want)  # This includes the request that hit the full disk.
@@ -294,7 +270,7 @@ def test_ingestion_continues_while_the_disk_is_full():
         "the log line", lambda: "Disk writes are failing" in store.output(), deadline=90, every=0.5
     )
 
-    os.remove(inside + "/ballast")
+    os.remove(disk.outside + "/ballast")
     assert write(store.port, [({"__name__": "again"}, [(int(time.time() * 1000), 1.0)])]) == 204
     wait_for(
         "recovery", lambda: metric(store.port, "tocsin_tsdb_stalled") == 0, deadline=90, every=0.5

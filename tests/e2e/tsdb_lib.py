@@ -2,12 +2,14 @@
 samples, and encoding remote write requests.
 """
 
+import contextlib
 import json
 import os
 import struct
 import subprocess
 import urllib.parse
 
+import pytest
 from harness import Process, call, free_port, get_json, scratch, wait_for
 
 FLAGS = [
@@ -67,6 +69,28 @@ class Store(Process):
             json.dumps(s["metric"], sort_keys=True): (s.get("values", []), s.get("histograms", []))
             for s in found
         }
+
+
+class SmallDisk(Process):
+    """A tmpfs of the given size, such as "4m". Commands that start with `prefix` see it at `path`,
+    and the test sees it at `outside`. The test is skipped if it may not mount.
+    """
+
+    def __init__(self, size):
+        if subprocess.run(["unshare", "-m", "true"], stderr=subprocess.DEVNULL).returncode != 0:
+            pytest.skip("no mounts of its own (not root, or / is no mount point)")
+        self.path = path = scratch()
+        mount = f"mount -t tmpfs -o size={size} none {path} && touch {path}/mounted"
+        super().__init__(["unshare", "-m", "sh", "-c", mount + " && exec sleep 3600"], name="disk")
+        self.outside = f"/proc/{self.pid}/root{path}"
+        self.prefix = ["nsenter", "-t", str(self.pid), "-m"]
+        wait_for("the small disk", lambda: os.path.exists(self.outside + "/mounted"))
+
+    def fill(self):
+        """Takes all free space with the file `ballast`."""
+        with open(self.outside + "/ballast", "wb", buffering=0) as f, contextlib.suppress(OSError):
+            while True:
+                f.write(bytes(4096))
 
 
 def promtool(*words):

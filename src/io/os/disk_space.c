@@ -28,3 +28,9 @@ bool disk_space_measure(struct str path, struct disk_space *out)
     out->is_nearly_full = few_blocks || few_inodes;
     return true;
 }
+
+uint64_t disk_space_available_bytes(struct str path)
+{
+    struct disk_space disk;
+    return disk_space_measure(path, &disk) && disk.total_bytes ? disk.available_bytes : UINT64_MAX;
+}

@@ -15,4 +15,8 @@ struct disk_space {
  * call blocks if the file system does. It may be made on any thread. */
 bool disk_space_measure(struct str path, struct disk_space *out);
 
+/* Returns the available bytes that disk_space_measure() finds, or UINT64_MAX if it fails or the
+ * file system has no fixed size. */
+uint64_t disk_space_available_bytes(struct str path);
+
 #endif

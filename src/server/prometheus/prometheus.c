@@ -379,6 +379,7 @@ static bool open_tsdb(struct prometheus *prom, struct err *err)
         .compression = wal_compression(flags),
         .wal_segment_bytes = (uint64_t)flags->tsdb.wal_segment_bytes,
         .wal_max_bytes = (uint64_t)max_i64(flags->remote.wal_max_bytes, 0),
+        .available_bytes = disk_space_available_bytes,
         .memory = prom->process->memory,
         .series_max_bytes = replay_bytes_max(prom),
         .stalled_max_bytes = min_size(stalled_bytes, STALLED_BYTES_MAX),

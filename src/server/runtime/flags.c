@@ -338,8 +338,8 @@ static const struct flag flags[] = {
     F(PROM_DURATION, remote.flush_deadline_ms, "storage.remote.flush-deadline", "1m",
       "How long shutdown waits for remote write to send the remaining samples."),
     F(BYTES, remote.wal_max_bytes, "storage.remote.max-wal-size", "4GB",
-      "Size up to which the WAL is retained for a remote write endpoint that has fallen behind. "
-      "Older samples are sent from the blocks."),
+      "Size up to which the WAL is retained for a remote write endpoint that has fallen behind, "
+      "while the disk has room. Older samples are sent from the blocks."),
     F(I64, remote.read_sample_limit, "storage.remote.read-sample-limit", "50000000",
       "Fail a remote read query whose response would hold more samples than this. Streamed "
       "responses are exempt. 0 disables the limit."),

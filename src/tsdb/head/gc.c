@@ -479,6 +479,22 @@ static void live_refs(struct head *head, struct map64 *out)
     }
 }
 
+/* Writes a checkpoint into the space of its segments. If that fails after they were emptied, the
+ * WAL is repaired from memory (wal_watch.c). */
+static bool checkpoint_in_place(struct head *head, const struct checkpoint_plan *plan,
+                                struct err *err)
+{
+    /* Appenders write their buffered data as soon as there is space. */
+    const uint64_t buffered_bytes = wal_pending_bytes(&head->wal) +
+                                    (head->has_wbl ? wal_pending_bytes(&head->wbl) : 0) +
+                                    mapper_pending_bytes(&head->mapper);
+    bool emptied;
+    const bool ok = checkpoint_write_in_place(plan, buffered_bytes, &emptied, err);
+    if (emptied)
+        head->gc.emptied_end = plan->upto + 1;
+    return ok;
+}
+
 bool head_truncate_wal(struct head *head, const struct wal_truncation *truncation, int64_t mint,
                        struct err *err)
 {
@@ -495,6 +511,7 @@ bool head_truncate_wal(struct head *head, const struct wal_truncation *truncatio
     live_refs(head, &filter.live);
     counter_add(&head->stats.checkpoints, 1);
 
+    const bool lacks_records = truncation->first < head->gc.emptied_end;
     struct wal_times times;
     wal_times_now(&head->wal, &times);
     const struct checkpoint_plan plan = { .fs = head->fs,
@@ -506,17 +523,24 @@ bool head_truncate_wal(struct head *head, const struct wal_truncation *truncatio
                                           .keep = keep_series,
                                           .write_from_memory = write_head,
                                           .all_from_memory = truncation->rewrite,
+                                          .has_emptied_segments = lacks_records,
                                           .arg = &filter,
                                           .wal_times = &times,
                                           .checkpoint_times = &head->checkpoint_times };
 
-    bool ok = checkpoint_write(&plan, err);
+    bool ok =
+        truncation->in_place ? checkpoint_in_place(head, &plan, err) : checkpoint_write(&plan, err);
     wal_times_deinit(&times);
     map64_deinit(&filter.live);
     if (!ok) {
         counter_add(&head->stats.checkpoints_failed, 1);
         return false;
     }
+
+    /* A blocked tail holds its segment open, so the removal would not free it. A server keeps that
+     * segment on purpose, and frees it separately (wal_retention_int.h). */
+    if (truncation->frees_space && head->options.agent_mode)
+        wal_segments_empty(head->fs, dir, plan.first, plan.upto);
 
     ok = wal_truncate(&head->wal, plan.upto + 1, err);
     if (ok) {

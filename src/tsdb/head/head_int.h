@@ -197,6 +197,8 @@ struct head_gc {
     /* Replay has loaded out-of-order samples that are not in blocks yet. The WBL and chunks_head
      * may hold them under a superseded ref, so no kept ref expires. */
     bool has_replayed_ooo;
+    /* WAL segments before this one may have been emptied by checkpoint_write_in_place(). */
+    uint32_t emptied_end;
 };
 
 /* The appenders that are kept for reuse (append.c). */
@@ -717,12 +719,15 @@ struct wal_truncation {
     int64_t first, upto; /* The first and last segment to remove. */
     struct map64 keep;   /* Series refs to keep even if the head has dropped them. */
     bool rewrite;        /* The segments are corrupt, so the checkpoint is written from memory. */
+    bool frees_space;    /* The disk is short of space, and the segments have only old samples. */
+    bool in_place;       /* The disk is full, so checkpoint_write_in_place() is used. */
 };
 
 /* Returns whether there is nothing to do. An ordinary truncation needs at least two segments. */
 static inline bool wal_truncation_is_empty(const struct wal_truncation *truncation)
 {
-    return !truncation->rewrite && truncation->upto <= truncation->first;
+    return !truncation->rewrite && !truncation->frees_space &&
+           truncation->upto <= truncation->first;
 }
 
 /* Plans the truncation of the oldest two thirds of the finished segments, and starts a new

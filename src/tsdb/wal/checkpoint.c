@@ -1,14 +1,14 @@
 /* Writes WAL checkpoints.
  *
  * - K1: A checkpoint gets its final name only when it is complete and synced. The segments that it
- *   replaces are removed after that.
+ *   replaces are removed after that. Only checkpoint_write_in_place() empties them earlier.
  * - K2: If part of the WAL is unreadable, the data is written from memory instead. If that is not
  *   possible either, the checkpoint fails and nothing is removed.
  * - K3: Most records are entirely before or entirely after mint. The time index shows which, and
  *   such records are dropped or copied without being decompressed. Only records with samples on
  *   both sides of mint are encoded again.
  *
- * The writer holds one record in memory, and the newest metadata of each kept series. */
+ * The writer normally holds one record in memory, and the newest metadata of each kept series. */
 #include "tsdb/wal/checkpoint_int.h"
 
 #include "base/log.h"
@@ -91,8 +91,17 @@ bool checkpoints_remove_outside(struct fs *fs, struct str dir, uint32_t first, u
 
 /* ---- filtering ---- */
 
+/* The records of a checkpoint whose files cannot be created yet. */
+struct held_records {
+    struct arena memory;
+    struct wal_item *v;
+    size_t n, capacity;
+    uint64_t bytes;
+};
+
 struct checkpoint_writer {
     struct wal out;
+    struct held_records *held; /* If set, it receives the records instead of `out`. */
     struct record record;
     struct buf bytes, packed;
 
@@ -111,6 +120,21 @@ bool checkpoint_put(struct wal *out, struct wal_item item, struct err *err)
     return ok;
 }
 
+static bool put_record(struct checkpoint_writer *writer, struct wal_item item, struct err *err)
+{
+    struct held_records *held = writer->held;
+    if (!held)
+        return checkpoint_put(&writer->out, item, err);
+
+    struct wal_bounds *bounds = ARENA_NEW(&held->memory, struct wal_bounds);
+    *bounds = *item.bounds;
+    MEM_RESERVE(held->v, held->capacity, held->n + 1);
+    held->v[held->n++] =
+        (struct wal_item){ arena_str(&held->memory, item.bytes), item.compression, bounds };
+    held->bytes += item.bytes.n + WAL_FRAGMENT_HEADER;
+    return true;
+}
+
 /* Writes the record in writer->bytes unless it has no items. Its time range is that of
  * writer->record, clipped to mint. */
 static bool write_record(struct checkpoint_writer *writer, struct err *err)
@@ -121,8 +145,7 @@ static bool write_record(struct checkpoint_writer *writer, struct err *err)
     struct wal_bounds bounds = record_bounds(&writer->record);
     bounds.mint = max_i64(bounds.mint, writer->mint);
     struct wal_item item = wal_pack(buf_view(&writer->bytes), WAL_SNAPPY, &writer->packed);
-    return checkpoint_put(&writer->out, (struct wal_item){ item.bytes, item.compression, &bounds },
-                          err);
+    return put_record(writer, (struct wal_item){ item.bytes, item.compression, &bounds }, err);
 }
 
 static enum record_type histogram_type(const struct record_histogram *h)
@@ -257,8 +280,7 @@ static bool try_drop_or_copy(struct checkpoint_writer *writer, const struct wal_
         return true;
     if (bounds.mint < writer->mint)
         return false;
-    *ok = checkpoint_put(&writer->out, (struct wal_item){ packed, reader->compression, &bounds },
-                         err);
+    *ok = put_record(writer, (struct wal_item){ packed, reader->compression, &bounds }, err);
     return true;
 }
 
@@ -331,8 +353,11 @@ static bool process_wal(struct checkpoint_writer *writer, const struct checkpoin
     }
 
     wal_segments_deinit(&segments);
-    return ok &&
-           process_segments(writer, plan->fs, plan->dir, first, plan->upto, plan->wal_times, err);
+    ok = ok &&
+         process_segments(writer, plan->fs, plan->dir, first, plan->upto, plan->wal_times, err);
+    if (ok && plan->has_emptied_segments)
+        return err_set(err, ERR_CORRUPT, "segments were emptied for a checkpoint that failed");
+    return ok;
 }
 
 static bool write_metadata(struct checkpoint_writer *writer, struct err *err)
@@ -376,15 +401,30 @@ static void writer_deinit(struct checkpoint_writer *writer)
     buf_deinit(&writer->packed);
 }
 
-bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err)
+static struct checkpoint_writer writer_for(const struct checkpoint_plan *plan)
 {
     ASSERT(plan->write_from_memory || !plan->all_from_memory);
 
     /* If the samples come from memory, a mint of INT64_MAX drops those in the files. */
-    struct checkpoint_writer writer = { .mint = plan->all_from_memory ? INT64_MAX : plan->mint,
-                                        .tombstones_mint = plan->tombstones_mint,
-                                        .keep = plan->keep,
-                                        .arg = plan->arg };
+    return (struct checkpoint_writer){ .mint = plan->all_from_memory ? INT64_MAX : plan->mint,
+                                       .tombstones_mint = plan->tombstones_mint,
+                                       .keep = plan->keep,
+                                       .arg = plan->arg };
+}
+
+static bool write_held(struct wal *out, const struct held_records *held, struct err *err)
+{
+    for (size_t i = 0; i < held->n; i++)
+        if (!checkpoint_put(out, held->v[i], err))
+            return false;
+    return true;
+}
+
+/* Creates the checkpoint from the held records or, if `held` is NULL, from the WAL. */
+static bool write_files(const struct checkpoint_plan *plan, const struct held_records *held,
+                        struct err *err)
+{
+    struct checkpoint_writer writer = writer_for(plan);
     struct wal_options options = { .write_bytes = WRITE_BYTES };
     struct wal_times times = { 0 };
     struct fs *fs = plan->fs;
@@ -395,7 +435,7 @@ bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err)
     bool ok =
         fs_remove_tree(fs, tmp_path, err) && wal_open(&writer.out, fs, tmp_path, &options, err);
     if (ok) {
-        ok = write_contents(&writer, plan, err);
+        ok = held ? write_held(&writer.out, held, err) : write_contents(&writer, plan, err);
         wal_times_now(&writer.out, &times);
         if (ok)
             ok = wal_close(&writer.out, err);
@@ -419,5 +459,40 @@ bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err)
         wal_times_deinit(&times);
 
     writer_deinit(&writer);
+    return ok;
+}
+
+bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err)
+{
+    return write_files(plan, /*held=*/NULL, err);
+}
+
+bool checkpoint_write_in_place(const struct checkpoint_plan *plan, uint64_t reserved_bytes,
+                               bool *emptied, struct err *err)
+{
+    ASSERT(!plan->all_from_memory);
+    struct held_records held = { 0 };
+    struct checkpoint_writer writer = writer_for(plan);
+    arena_init(&held.memory, ARENA_NO_LIMIT);
+    writer.held = &held;
+
+    /* The records are collected first, because a full file system may not even create the
+     * directory. */
+    bool ok = process_wal(&writer, plan, err) && write_metadata(&writer, err);
+    writer_deinit(&writer);
+
+    /* The margin covers the framing and the padding, and what others write in the meantime. */
+    const uint64_t needed_bytes = 2 * (held.bytes + WAL_PAGE_BYTES) + reserved_bytes;
+    if (ok && wal_segments_bytes(plan->fs, plan->dir, plan->first, plan->upto) < needed_bytes)
+        ok = err_set(err, ERR_LIMIT, "no space for a checkpoint, even in place of its segments");
+
+    *emptied = ok;
+    if (ok) {
+        wal_segments_empty(plan->fs, plan->dir, plan->first, plan->upto);
+        ok = write_files(plan, &held, err);
+    }
+
+    mem_free(held.v);
+    arena_deinit(&held.memory);
     return ok;
 }

@@ -44,6 +44,14 @@ struct wal_bounds wal_times_get(const struct wal_times *times, uint32_t segment,
     return WAL_BOUNDS_UNKNOWN;
 }
 
+uint32_t wal_times_first_reaching(const struct wal_times *times, int64_t t)
+{
+    for (size_t i = 0; i < times->n; i++)
+        if (times->v[i].bounds.maxt >= t)
+            return times->v[i].segment;
+    return UINT32_MAX;
+}
+
 void wal_times_forget(struct wal_times *times, uint32_t below)
 {
     size_t n = 0;

@@ -49,6 +49,9 @@ void wal_times_add(struct wal_times *times, uint32_t segment, uint64_t at,
  * entry. */
 struct wal_bounds wal_times_get(const struct wal_times *times, uint32_t segment, uint64_t at);
 
+/* Returns the first segment that may have a timestamp of t or later, or UINT32_MAX if none has. */
+uint32_t wal_times_first_reaching(const struct wal_times *times, int64_t t);
+
 /* Removes the entries of segments whose number is less than `below`. */
 void wal_times_forget(struct wal_times *times, uint32_t below);
 

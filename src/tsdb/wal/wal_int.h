@@ -199,6 +199,9 @@ bool wal_maintain(struct wal *wal, struct err *err);
 /* Returns the current segment and the number of bytes that have been written to its file. */
 void wal_written(struct wal *wal, uint32_t *segment, uint64_t *bytes);
 
+/* Returns the size of the records that are buffered because they have not been written yet. */
+uint64_t wal_pending_bytes(struct wal *wal);
+
 /* Copies the time index to *out, which the caller releases. */
 void wal_times_now(struct wal *wal, struct wal_times *out);
 
@@ -212,6 +215,13 @@ enum wal_check { WAL_CHECK_PERIODIC, WAL_CHECK_FINAL };
 /* Finds the newest segment that is missing or differs from what was written. Returns false if there
  * is none or the files cannot be examined. Must be called on the thread that truncates the WAL. */
 bool wal_find_corruption(struct wal *wal, enum wal_check how, uint32_t *segment);
+
+/* Returns the total size of the segments first to last in dir. Errors are ignored. */
+uint64_t wal_segments_bytes(struct fs *fs, struct str dir, uint32_t first, uint32_t last);
+
+/* Cuts the segments first to last in dir to length zero. Unlike a removal, this frees their space
+ * even while a reader has them open, and leaves no gap in the numbering. Errors are ignored. */
+void wal_segments_empty(struct fs *fs, struct str dir, uint32_t first, uint32_t last);
 
 /* Returns the total size of the files in dir and its direct subdirectories. Errors are ignored. */
 uint64_t wal_dir_bytes(struct fs *fs, struct str dir);

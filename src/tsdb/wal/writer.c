@@ -384,6 +384,14 @@ void wal_written(struct wal *wal, uint32_t *segment, uint64_t *bytes)
     mutex_unlock(&wal->lock);
 }
 
+uint64_t wal_pending_bytes(struct wal *wal)
+{
+    mutex_lock(&wal->lock);
+    const uint64_t bytes = wal->pending.n;
+    mutex_unlock(&wal->lock);
+    return bytes;
+}
+
 void wal_times_now(struct wal *wal, struct wal_times *out)
 {
     mutex_lock(&wal->lock);
@@ -413,6 +421,28 @@ bool wal_truncate(struct wal *wal, uint32_t number, struct err *err)
 
     wal_segments_deinit(&segments);
     return ok;
+}
+
+uint64_t wal_segments_bytes(struct fs *fs, struct str dir, uint32_t first, uint32_t last)
+{
+    uint64_t total = 0;
+    for (uint64_t segment = first; segment <= last; segment++) {
+        struct fs_stat st;
+        struct err ignored = { 0 };
+        if (fs->stat(fs, WAL_SEGMENT_PATH(dir, segment), &st, &ignored))
+            total += st.size_bytes;
+    }
+    return total;
+}
+
+void wal_segments_empty(struct fs *fs, struct str dir, uint32_t first, uint32_t last)
+{
+    for (uint64_t segment = first; segment <= last; segment++) {
+        struct fs_file *f;
+        struct err ignored = { 0 };
+        if (fs->open(fs, WAL_SEGMENT_PATH(dir, segment), FS_WRITE | FS_TRUNCATE, &f, &ignored))
+            fs->close(fs, f);
+    }
 }
 
 static uint64_t tree_bytes(struct fs *fs, struct str dir, unsigned levels)

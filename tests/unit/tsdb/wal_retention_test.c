@@ -8,7 +8,7 @@
 
 #include "lib/memfs.h"
 #include "model/storage/admin.h"
-#include "tsdb/tsdb.h"
+#include "tsdb/db_int.h"
 
 #include <stdio.h>
 
@@ -303,6 +303,208 @@ static void wal_rewrite_keeps_unsent_remote_write_samples(void **state)
     }
 }
 
+/* ---- a disk that is short of space ---- */
+
+static struct {
+    struct memfs *fs;
+    uint64_t bytes;
+} disk;
+
+static uint64_t available_bytes(struct str dir)
+{
+    (void)dir;
+    return disk.bytes - min_u64(memfs_bytes(disk.fs), disk.bytes);
+}
+
+static void set_disk_size(struct fixture *w, uint64_t bytes)
+{
+    disk.fs = w->fs;
+    disk.bytes = bytes;
+    memfs_set_faults(w->fs, &(struct memfs_faults){ .capacity_bytes = bytes });
+}
+
+/* Returns a fixture whose WAL is limited only by the disk. */
+static struct fixture begin_on_disk(uint64_t disk_bytes, bool agent_mode)
+{
+    struct fixture w = begin(UINT64_MAX);
+    w.o.agent_mode = agent_mode;
+    w.o.available_bytes = available_bytes;
+    set_disk_size(&w, disk_bytes);
+    restart_tsdb(&w);
+    return w;
+}
+
+static uint64_t dropped_segments(const struct fixture *w)
+{
+    return counter_get(&w->db->stats.unsent_segments_dropped);
+}
+
+/* Checks that a query finds a sample of STEADY for each round. */
+static void assert_all_rounds_stored(struct fixture *w)
+{
+    struct matcher name = { .op = MATCH_EQ, .name = STR("__name__"), .value = STR("a") };
+    struct columns columns = { 0 };
+    struct arena arena;
+    struct querier *q;
+    struct series_set *set;
+    struct series *series;
+    struct err err = { 0 };
+    arena_init(&arena, ARENA_NO_LIMIT);
+    assert_true(storage_querier(tsdb_storage(w->db), &arena, 0, INT64_MAX, &q, &err));
+    assert_true(querier_select(q, &(struct matchers){ &name, 1 }, NULL, &set, &err));
+    assert_true(series_set_next(set, &series, &err) && series);
+    assert_true(series_read(series, 0, INT64_MAX, &columns, &err));
+    assert_int_equal(columns.n, w->written);
+    columns_deinit(&columns);
+    querier_close(q);
+    arena_deinit(&arena);
+}
+
+/* Returns the most space that twice ROUNDS take with a reader that keeps up. A checkpoint adds one
+ * page while it is written. */
+static uint64_t space_without_backlog(bool agent_mode)
+{
+    struct fixture w = begin_on_disk(UINT32_MAX, agent_mode);
+    uint64_t peak = 0;
+    while (w.written < 2 * ROUNDS) {
+        write_rounds(&w, 10);
+        read_samples(&w, SIZE_MAX);
+        peak = max_u64(memfs_bytes(w.fs), peak);
+    }
+    end(&w);
+    return peak + WAL_PAGE_BYTES;
+}
+
+/* No write may fail on a disk that suffices without a backlog. A server still sends everything from
+ * its blocks, and an agent counts its loss. */
+static void backlog_yields_before_the_disk_is_full(void **state)
+{
+    (void)state;
+    for (int agent = 0; agent < 2; agent++) {
+        struct fixture w = begin_on_disk(space_without_backlog(agent) + WAL_PAGE_BYTES, agent);
+        while (w.written < 2 * ROUNDS) {
+            write_rounds(&w, 12);
+            maintain(&w);
+        }
+        assert_int_equal(atomic_load(&w.db->head.wal.stats.failed_writes), 0);
+        assert_int_equal(counter_get(&w.db->stats.compactions_failed), 0);
+        assert_int_equal(dropped_segments(&w) > 0, agent);
+        read_the_rest(&w, /*skipped=*/agent);
+        end(&w);
+    }
+}
+
+/* The disk is one and a half times as large as everything that is written. */
+static void backlog_is_kept_while_the_disk_has_room(void **state)
+{
+    (void)state;
+    for (int agent = 0; agent < 2; agent++) {
+        uint64_t disk_bytes = UINT32_MAX;
+        for (int run = 0; run < 2; run++) {
+            struct fixture w = begin_on_disk(disk_bytes, agent);
+            write_rounds(&w, 2 * ROUNDS);
+            assert_true(path_exists(&w, "d/wal/00000000"));
+            assert_int_equal(dropped_segments(&w), 0);
+            disk_bytes = memfs_bytes(w.fs) * 3 / 2;
+            read_the_rest(&w, /*skipped=*/false);
+            end(&w);
+        }
+    }
+}
+
+/* Returns a fixture whose disk has no free byte, and whose WAL has never been truncated. */
+static struct fixture begin_full_of_backlog(bool agent_mode)
+{
+    struct fixture w = begin_on_disk(UINT32_MAX, agent_mode);
+    write_rounds(&w, ROUNDS);
+    restart_tsdb(&w);
+    set_disk_size(&w, memfs_bytes(w.fs));
+    return w;
+}
+
+/* Only the first segment has the record of STEADY, so its samples survive the restart only if the
+ * checkpoint was complete. Without tails, remote write has been removed from the configuration. */
+static void disk_full_of_backlog_recovers(void **state)
+{
+    (void)state;
+    for (int variant = 0; variant < 4; variant++) {
+        const bool agent = variant % 2;
+        const size_t tails = variant < 2;
+        struct fixture w = begin_full_of_backlog(agent);
+        write_rounds(&w, 10);
+        assert_true(tsdb_is_stalled(w.db) || agent);
+
+        tsdb_set_tail_positions(w.db, &w.place, tails);
+        tsdb_maintain(w.db, NOW, NULL);
+        assert_false(tsdb_is_stalled(w.db));
+        assert_false(path_exists(&w, "d/wal/00000000"));
+        assert_true(dropped_segments(&w) > 0 || !tails);
+
+        restart_tsdb(&w);
+        if (!agent)
+            assert_all_rounds_stored(&w);
+        read_the_rest(&w, /*skipped=*/true);
+        end(&w);
+    }
+}
+
+/* The quota is reached, although the file system reports free space. */
+static void quota_full_of_backlog_recovers(void **state)
+{
+    struct fixture w = begin_full_of_backlog(/*agent_mode=*/false);
+    (void)state;
+    disk.bytes = UINT32_MAX;
+    write_rounds(&w, 10);
+    maintain(&w);
+    assert_false(tsdb_is_stalled(w.db));
+    end(&w);
+}
+
+/* All writes fail from the n-th on, which may be after the segments were emptied. An ordinary
+ * truncation then comes before the repair of the WAL, and must not lose the series either. */
+static void failed_checkpoint_on_full_disk_loses_no_sample(void **state)
+{
+    (void)state;
+    for (uint64_t n = 1; n < 20; n++) {
+        struct fixture w = begin_full_of_backlog(/*agent_mode=*/false);
+        struct wal_truncation truncation;
+        struct err err = { 0 };
+        memfs_set_faults(w.fs, &(struct memfs_faults){ .capacity_bytes = disk.bytes,
+                                                       .fail_write_at = n,
+                                                       .fail_writes = 1000 });
+        maintain(&w);
+
+        set_disk_size(&w, UINT32_MAX);
+        assert_true(head_plan_wal_truncation(&w.db->head, &truncation, &err));
+        assert_true(
+            head_truncate_wal(&w.db->head, &truncation, time_load(&w.db->head.min_valid), &err));
+        restart_tsdb(&w);
+        assert_all_rounds_stored(&w);
+        end(&w);
+    }
+}
+
+/* The kept segment takes 4 KiB, and 2 KiB are free. The newer summaries stay. */
+static void oldest_summaries_yield_to_the_disk(void **state)
+{
+    struct fixture w = begin(/*log_max_bytes=*/1);
+    (void)state;
+    w.o.available_bytes = available_bytes;
+    set_disk_size(&w, UINT32_MAX);
+    restart_tsdb(&w);
+    write_rounds(&w, ROUNDS);
+
+    memfs_put(w.fs, STR("d/unsent/segments/00000000"), str_of((char[4096]){ 0 }, 4096));
+    set_disk_size(&w, memfs_bytes(w.fs) + 2048);
+    maintain(&w);
+    assert_false(path_exists(&w, "d/unsent/segments/00000000"));
+    assert_true(path_exists(&w, "d/unsent/outlines/00000003"));
+    assert_true(dropped_segments(&w) > 0);
+    set_disk_size(&w, UINT32_MAX);
+    read_the_rest(&w, /*skipped=*/true);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -314,6 +516,12 @@ int main(void)
         cmocka_unit_test(agent_writes_no_out_of_order_blocks),
         cmocka_unit_test(corrupt_wal_segment_summary_loses_only_its_segment),
         cmocka_unit_test(wal_rewrite_keeps_unsent_remote_write_samples),
+        cmocka_unit_test(backlog_yields_before_the_disk_is_full),
+        cmocka_unit_test(backlog_is_kept_while_the_disk_has_room),
+        cmocka_unit_test(disk_full_of_backlog_recovers),
+        cmocka_unit_test(quota_full_of_backlog_recovers),
+        cmocka_unit_test(failed_checkpoint_on_full_disk_loses_no_sample),
+        cmocka_unit_test(oldest_summaries_yield_to_the_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
