@@ -154,6 +154,29 @@ groups:
       summary: "{{ $labels.instance }} is rejecting {{ $labels.work }} because it is short of memory."
       description: Alerts that depend on the rejected work cannot fire. Find what uses the memory, or raise TOCSIN_MEMORY_LIMIT.
 
+- name: tocsin-metrics
+  rules:
+  # One failure keeps the expression true for 6 minutes, so it takes several to last for 10.
+  - alert: TocsinRuleFailing
+    expr: sum by (job, rule_group) (increase(prometheus_rule_evaluation_failures_total{job="tocsin"}[6m])) > 0
+    for: 10m
+    labels: {severity: critical}
+    annotations:
+      summary: A rule in the group {{ $labels.rule_group }} keeps failing.
+      description: Its alerts cannot fire, or its series are not recorded. The Rules page shows the error.
+
+  # The second part excludes an endpoint that is rarely sent anything, because relabeling drops the rest.
+  - alert: TocsinRemoteWriteBehind
+    expr: >-
+      prometheus_remote_storage_queue_highest_sent_timestamp_seconds{job="tocsin"}
+      < ignoring (remote_name, url) group_left prometheus_remote_storage_highest_timestamp_in_seconds{job="tocsin"} - 300
+      and prometheus_remote_storage_samples_pending{job="tocsin"} + prometheus_remote_storage_histograms_pending{job="tocsin"} > 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.instance }} is more than 5 minutes behind with remote write to {{ $labels.url }}."
+      description: The endpoint lacks recent samples, and the backlog grows. The log has the endpoint's error.
+
 - name: tocsin-copy
   rules:
   # Only servers with --storage.tsdb.peer have this metric, usually under the job of a Prometheus.

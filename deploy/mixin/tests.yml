@@ -353,3 +353,53 @@ tests:
       exp_annotations:
         summary: The clock of a differs from that of a peer by 40 seconds.
         description: Silences and alerts end at different times on the replicas. Check NTP on all hosts.
+
+- name: one failed evaluation is ignored, a rule that keeps failing fires
+  interval: 1m
+  input_series:
+  - series: 'prometheus_rule_evaluation_failures_total{job="tocsin", instance="a", rule_group="r.yml;once"}'
+    values: '0 0 1x30'
+  - series: 'prometheus_rule_evaluation_failures_total{job="tocsin", instance="a", rule_group="r.yml;always"}'
+    values: '0+1x32'
+  alert_rule_test:
+  - {eval_time: 9m, alertname: TocsinRuleFailing}
+  - eval_time: 13m
+    alertname: TocsinRuleFailing
+    exp_alerts:
+    - exp_labels: {severity: critical, job: tocsin, rule_group: r.yml;always}
+      exp_annotations:
+        summary: A rule in the group r.yml;always keeps failing.
+        description: Its alerts cannot fire, or its series are not recorded. The Rules page shows the error.
+
+- name: a busy and an idle endpoint are ignored, a blocked one fires
+  interval: 1m
+  input_series:
+  - series: 'prometheus_remote_storage_highest_timestamp_in_seconds{job="tocsin", instance="a"}'
+    values: '0+60x30'
+  - series: 'prometheus_remote_storage_queue_highest_sent_timestamp_seconds{job="tocsin", instance="a", remote_name="busy", url="b"}'
+    values: '0 0+60x29'
+  - series: 'prometheus_remote_storage_samples_pending{job="tocsin", instance="a", remote_name="busy", url="b"}'
+    values: '900x30'
+  - series: 'prometheus_remote_storage_histograms_pending{job="tocsin", instance="a", remote_name="busy", url="b"}'
+    values: '0x30'
+  - series: 'prometheus_remote_storage_queue_highest_sent_timestamp_seconds{job="tocsin", instance="a", remote_name="idle", url="i"}'
+    values: '0x30'
+  - series: 'prometheus_remote_storage_samples_pending{job="tocsin", instance="a", remote_name="idle", url="i"}'
+    values: '0x30'
+  - series: 'prometheus_remote_storage_histograms_pending{job="tocsin", instance="a", remote_name="idle", url="i"}'
+    values: '0x30'
+  - series: 'prometheus_remote_storage_queue_highest_sent_timestamp_seconds{job="tocsin", instance="a", remote_name="blocked", url="http://far"}'
+    values: '0 60x29'
+  - series: 'prometheus_remote_storage_samples_pending{job="tocsin", instance="a", remote_name="blocked", url="http://far"}'
+    values: '12000x30'
+  - series: 'prometheus_remote_storage_histograms_pending{job="tocsin", instance="a", remote_name="blocked", url="http://far"}'
+    values: '0x30'
+  alert_rule_test:
+  - {eval_time: 14m, alertname: TocsinRemoteWriteBehind}
+  - eval_time: 20m
+    alertname: TocsinRemoteWriteBehind
+    exp_alerts:
+    - exp_labels: {severity: warning, job: tocsin, instance: a, remote_name: blocked, url: "http://far"}
+      exp_annotations:
+        summary: a is more than 5 minutes behind with remote write to http://far.
+        description: The endpoint lacks recent samples, and the backlog grows. The log has the endpoint's error.

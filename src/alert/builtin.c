@@ -39,6 +39,9 @@ static const struct definition {
     [BUILTIN_BLOCK_QUARANTINED] = { "TocsinBlockQuarantined", "warning",
                                     "A corrupt TSDB block was quarantined",
                                     "tocsin_tsdb_blocks_quarantined" },
+    [BUILTIN_TSDB_AHEAD] = { "TocsinStorageAheadOfClock", "critical",
+                             "Samples are rejected because the TSDB is ahead of the clock",
+                             "prometheus_tsdb_head_max_time_seconds" },
     [BUILTIN_LOAD_SHEDDING] = { "TocsinLoadShedding", "critical",
                                 "Metrics are being rejected for lack of memory",
                                 "tocsin_load_shedding" },
@@ -358,6 +361,7 @@ static bool is_checked(const struct builtin_alerts *alerts, enum builtin_kind ki
     case BUILTIN_METRICS_PROCESS_DOWN:
     case BUILTIN_RULE_GROUP_BEHIND:
     case BUILTIN_BLOCK_QUARANTINED:
+    case BUILTIN_TSDB_AHEAD:
     case BUILTIN_DISK_NEARLY_FULL:
     case BUILTIN_CONFIG_INVALID:
     case BUILTIN_SAMPLE_COPY_FAILING:

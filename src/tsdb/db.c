@@ -728,7 +728,13 @@ struct storage *tsdb_storage(struct tsdb *db)
 
 struct tsdb_health tsdb_get_health(struct tsdb *db)
 {
+    const int64_t newest = time_load(&db->head.maxt);
+    int64_t accepts_from;
+    if (__builtin_sub_overflow(newest, time_load(&db->head.ooo.window_ms), &accepts_from))
+        accepts_from = INT64_MIN;
+
     return (struct tsdb_health){
+        .accepts_from = accepts_from,
         .series_bytes = head_series_bytes(&db->head),
         .blocks_quarantined = (uint64_t)gauge_get(&db->stats.blocks_quarantined),
     };

@@ -142,6 +142,10 @@ void tsdb_evict_block_pages(struct tsdb *db);
 struct tsdb_health {
     uint64_t series_bytes;       /* The estimated memory of the series in the head. */
     uint64_t blocks_quarantined; /* Blocks in the directory that are quarantined or unreadable. */
+
+    /* Samples before this time are rejected for a series that is up to date, because newer ones
+     * are stored. It is INT64_MIN if the TSDB is empty. */
+    int64_t accepts_from;
 };
 
 /* Returns the current values. May be called on any thread. */

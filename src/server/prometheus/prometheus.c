@@ -37,6 +37,10 @@
 
 #include <unistd.h>
 
+/* Targets and senders may supply timestamps up to ten minutes ahead. Later ones in the TSDB mean
+ * that the clock is or was wrong. */
+#define TSDB_AHEAD_MS_MAX (11 * 60 * 1000)
+
 /* The block duration in agent mode. The head holds up to one and a half times this range. */
 #define AGENT_BLOCK_MS       (30 * 60 * 1000)
 #define RETENTION_DEFAULT_MS ((int64_t)15 * 24 * 3600 * 1000)
@@ -229,7 +233,8 @@ static uint64_t replay_bytes_max(const struct prometheus *prom)
 
 struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, struct arena *a)
 {
-    const uint64_t blocks_quarantined = tsdb_get_health(prom->db).blocks_quarantined;
+    const struct tsdb_health health = tsdb_get_health(prom->db);
+    const uint64_t blocks_quarantined = health.blocks_quarantined;
     const uint64_t rule_files_skipped = (uint64_t)gauge_get(&prom->stats.rule_files_skipped);
     struct builtin_conditions conditions = { 0 };
     if (rule_files_skipped)
@@ -252,6 +257,14 @@ struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, str
                          "Unreadable or quarantined blocks in --storage.tsdb.path: "
                          "%llu. Queries do not return their samples.",
                          (unsigned long long)blocks_quarantined);
+
+    const wall_ms now = clock_wall_ms();
+    if (health.accepts_from > now + TSDB_AHEAD_MS_MAX)
+        conditions.text[BUILTIN_TSDB_AHEAD] =
+            arena_printf(a,
+                         "The TSDB has samples from the future, so it rejects current ones for "
+                         "another %lld minutes. Rules see no new data. Check the clock.",
+                         (long long)(health.accepts_from - now) / 60000);
 
     /* A query that is too expensive affects only its client, which receives the error. */
     struct buf names = { 0 };
