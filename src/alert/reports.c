@@ -708,7 +708,7 @@ static bool apply_event(struct alert_reports **address, struct wire_time now, wa
 }
 
 /* Returns the beginning of a new incident, which is the earliest start of its firings. A firing
- * from before the previous end counts from its report, because the alert was resolved until then. */
+ * from before the previous end counts from its report, because the alert was resolved before. */
 static wall_ms date_beginning(const struct alert_reports *set, struct wire_time now)
 {
     const wall_ms closed_at = set->incident.period.closed_at;
