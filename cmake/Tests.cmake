@@ -166,7 +166,6 @@ register_simulation(tsdb_model              1     3    3         20        200)
 register_simulation(tsdb_model.cuts         0     1    1         4         100   --cuts)
 if(BUILD_KIND STREQUAL "release")
   register_test(sim_tsdb_model.many_operations sim long COMMAND sim_tsdb_model --seeds 20 --ops 100000)
-  register_test(sim_replica_sim.known_faults sim long COMMAND sim_replica_sim --known-faults)
   register_test(sim_replica_sim.planted_faults sim long COMMAND python3 tests/planted_faults.py ${PROJECT_BINARY_DIR})
 endif()
 

@@ -12,9 +12,8 @@ enum { MARGIN_MS = 60000 }; /* Covers the peer wait and the last attempt of a de
 /* What the messages for one receiver show about an alert in a period. */
 struct evidence {
     bool accepted, confirmed;
-    bool failed_here;         /* The replica itself has failed to send the alert. */
-    bool failed_after_report; /* Such an attempt followed a firing report of the period. */
-    bool group_failed;        /* Any attempt for the group has failed. */
+    bool failed_here;  /* The replica itself has failed to send the alert. */
+    bool group_failed; /* Any attempt for the group has failed. */
 };
 
 /* Summarizes the attempts during `period` to send the outcome's alert to its receiver. A message is
@@ -22,11 +21,6 @@ struct evidence {
 static struct evidence find_evidence(const struct judge *judge, size_t node,
                                      const struct reported_outcome *outcome, struct period period)
 {
-    int64_t reported_ms = NEVER;
-    FOR_EACH (report, judge->history->alerts[outcome->alert].reports)
-        if (report->state == REPORT_FIRING && report->sent_ms + RACE_MS >= period.start)
-            reported_ms = earlier(reported_ms, report->sent_ms);
-
     struct evidence found = { 0 };
     const struct group_history *group =
         &judge->history->groups[judge->history->alerts[outcome->alert].group];
@@ -44,10 +38,8 @@ static struct evidence find_evidence(const struct judge *judge, size_t node,
             continue;
         found.accepted |= has_alert && is_accepted;
         found.confirmed |= has_alert && message->confirmed_ms < period.end;
-        const bool failed_here = has_alert && !is_accepted && message->node == node &&
-                                 message->sent_ms >= period.start && message->ended_ms < period.end;
-        found.failed_here |= failed_here;
-        found.failed_after_report |= failed_here && message->sent_ms >= reported_ms;
+        found.failed_here |= has_alert && !is_accepted && message->node == node &&
+                             message->sent_ms >= period.start && message->ended_ms < period.end;
     }
     return found;
 }
@@ -88,7 +80,7 @@ static void check_unnotified(struct judge *judge, size_t node,
         problem = "was notified";
     else if (outcome->kind == REPORTED_UNKNOWN)
         problem = "is unknown without a fault";
-    else if (outcome->kind != REPORTED_FAILED && found.failed_after_report)
+    else if (outcome->kind != REPORTED_FAILED && found.failed_here)
         problem = "could not be notified";
     else if (outcome->kind == REPORTED_FAILED &&
              !find_evidence(judge, node, outcome,
@@ -103,10 +95,6 @@ static void check_unnotified(struct judge *judge, size_t node,
                    "%s has outcome %d for the incident of %.3f s, but %s",
                    receiver_name(outcome->receiver), (int)outcome->kind, seconds(outcome->began_ms),
                    problem);
-    else if (outcome->kind != REPORTED_FAILED && found.failed_here)
-        judge_fail(judge, CHECK_KNOWN_BACKDATED_OUTCOME, node, outcome->alert, outcome->recorded_ms,
-                   "the incident of %.3f s lacks a failure from before its first report",
-                   seconds(outcome->began_ms));
 }
 
 /* Checks that each incident of which the replica had a report has an outcome for the pager. */

@@ -42,7 +42,7 @@ static bool is_noise(const struct judge *judge, enum check check, int64_t at_ms)
     const int faults = model_count_faults(judge, at_ms);
     if (check_is_duplicate(check))
         return faults > 0 || judge->scenario->nodes > 1;
-    return check_is_known_fault(check) || (check_is_unwanted(check) && faults > 1);
+    return check_is_unwanted(check) && faults > 1;
 }
 
 void judge_fail(struct judge *judge, enum check check, size_t node, size_t alert, int64_t at_ms,

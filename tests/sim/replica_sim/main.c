@@ -3,10 +3,8 @@
  *
  *      replica_sim [--seeds N] [--first-seed S] [--jobs J] [--max-failures N]
  *      replica_sim --seed S [--alert NAME] [--from SECONDS] [--to SECONDS]
- *      replica_sim --known-faults
  *
- * The first form runs N seeds and prints a summary. The second prints the trace of one seed. The
- * third runs the seeds of known_faults.h.
+ * The first form runs N seeds and prints a summary. The second prints the trace of one seed.
  *
  * With --mute-action as the first argument, the receivers get the resolutions of muted alerts, and
  * users write more silences.
@@ -17,7 +15,7 @@
  * 1. Incidents start and end, users write silences, and faults come and go.
  * 2. All faults have ended, and the cluster sends what is outstanding.
  * 3. The replicas must agree on the members and the silences. */
-#include "known_faults.h"
+#include "expected_failures.h"
 #include "sim.h"
 
 #include "base/crypto/aead.h"
@@ -234,24 +232,8 @@ static bool passes(uint64_t seed, bool verbose)
 
     const bool is_expected = verdict.failed == BIT(expected->check);
     printf("seed=%#llx %s: %s\n", (unsigned long long)seed,
-           is_expected ? "expected failure" : "UNEXPECTED RESULT", expected->violation);
+           is_expected ? "expected failure" : "UNEXPECTED RESULT", expected->reason);
     return is_expected;
-}
-
-/* Returns true if the seed of each known fault still shows it, and fails no check. */
-static bool run_known_faults(void)
-{
-    bool ok = true;
-    for (size_t i = 0; i < ARRAY_LEN(known_faults); i++) {
-        const struct known_fault *known = &known_faults[i];
-        const struct verdict verdict = simulate(known->seed, /*verbose=*/false);
-        const bool is_shown = verdict.counted & BIT(known->check);
-        if (!is_shown)
-            printf("seed=%#llx UNEXPECTED PASS [%s]\n", (unsigned long long)known->seed,
-                   check_name(known->check));
-        ok &= is_shown && !verdict.failed;
-    }
-    return ok;
 }
 
 /* Applies an option that limits the trace. Returns false for any other option or a bad value. */
@@ -288,8 +270,6 @@ int main(int argc, char **argv)
     crypto_init();
     log_configure(LOG_ERROR, LOG_LOGFMT);
     summary = summary_new();
-    if (argc == 2 && str_eq(str_c(argv[1]), STR("--known-faults")))
-        return run_known_faults() ? 0 : 1;
 
     const char *program = has_mute_action ? "replica_sim --mute-action" : "replica_sim";
     const int status = seeds_main(argc, argv, program, /*seeds=*/200, passes);

@@ -46,7 +46,6 @@ const char *check_name(enum check check)
         [CHECK_STARTUP] = "startup",
         [CHECK_BUSY_LOOP] = "busy loop",
         [CHECK_WRONG_OUTCOME] = "wrong outcome",
-        [CHECK_KNOWN_BACKDATED_OUTCOME] = "backdated outcome",
         [CHECK_FALSE_PAGE] = "false page",
         [CHECK_FALSE_RESOLUTION] = "false resolution",
         [CHECK_WRONG_RECEIVER] = "wrong receiver",

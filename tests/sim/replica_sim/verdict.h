@@ -31,9 +31,6 @@ enum check {
     CHECK_BUSY_LOOP,
     CHECK_WRONG_OUTCOME,
 
-    /* These are the faults of known_faults.h. */
-    CHECK_KNOWN_BACKDATED_OUTCOME,
-
     /* The remaining checks find unwanted notifications that faults can cause. */
     CHECK_FALSE_PAGE,
     CHECK_FALSE_RESOLUTION,
@@ -53,11 +50,6 @@ enum check {
 static inline bool check_is_unwanted(enum check check)
 {
     return check >= CHECK_FALSE_PAGE;
-}
-
-static inline bool check_is_known_fault(enum check check)
-{
-    return check >= CHECK_KNOWN_BACKDATED_OUTCOME && !check_is_unwanted(check);
 }
 
 static inline bool check_is_duplicate(enum check check)
