@@ -185,20 +185,20 @@ FAULTS = [
     (
         "escalation: a resolution does not stop the timer",
         "alert/reports.c",
-        "if (has_steps &&",
-        "if (false &&",
+        "if (route.steps.began_at < valid_from)",
+        "if (false)",
     ),
     (
         "escalation: every flush restarts the timer",
         "alert/reports.c",
-        "ALERT_STEPS_STARTED && !alert_period_is_open(route.steps)",
+        "ALERT_STEPS_STARTED && !alert_period_is_open(current.steps)",
         "ALERT_STEPS_STARTED",
     ),
     (
         "escalation: steps start again without the primary receiver",
         "notify/pipeline/stages.c",
-        "flush->select || !state->steps.closed_at",
-        "flush->select || !state->postponed_step",
+        "flush->select || !state.steps.closed_at",
+        "flush->select || !state.postponed_step",
     ),
     (
         "escalation: a muted step is not postponed",
