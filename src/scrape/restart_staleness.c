@@ -7,7 +7,9 @@
  *   target. The scrape loops end all series that this process has scraped.
  * - S2: Only a target that this server or a peer has scraped can count as gone.
  * - S3: A target is forgotten when it has been neither listed nor scraped for the lookback period,
- *   because a marker would then change nothing. */
+ *   because a marker would then change nothing.
+ * - S4: A scrape that fails within FAILURE_GRACE_MS of the start counts as if it had not happened,
+ *   because a server often starts before its network or its targets. */
 #include "scrape/restart_staleness.h"
 
 #include "base/bytes.h"
@@ -19,6 +21,10 @@
 /* A target in a list consists of its key and the key of its job. */
 enum { KEY_BYTES = 8, LISTED_TARGET_BYTES = 2 * KEY_BYTES };
 
+/* After this time, the series of a target that stays down must end. Otherwise a pending alert would
+ * fire on their last samples. */
+enum { FAILURE_GRACE_MS = 2 * 60 * 1000 };
+
 /* Targets with equal labels share their `up` series, and count as one. */
 struct known_target {
     uint64_t key;
@@ -26,9 +32,12 @@ struct known_target {
     wall_ms seen_at;  /* When it was last listed or scraped. */
     bool was_running; /* The previous process had not ended it. Any other target counts as new. */
 
+    /* SCRAPE_DISCOVERING until it is listed, and SCRAPE_SETTLED once no rule waits for it. */
+    enum scrape_progress progress;
+
     /* The results of the current step. */
     bool is_listed;
-    wall_ms stored_at; /* See struct target. */
+    wall_ms scraped_at; /* The time of its last scrape if that counts (S4), or 0. */
 
     /* The times of its inherited scrapes, in any order. The labels are set only if it has any. */
     wall_ms *times;
@@ -41,6 +50,7 @@ struct known_target {
 struct restart_staleness {
     struct storage *storage;
     int64_t lookback_ms;
+    wall_ms failures_count_from;    /* S4 */
     wall_ms since;                  /* Older samples are ignored. */
     struct map64 targets;           /* Maps a key to its struct known_target. */
     struct int_map64 discovered_at; /* Maps a job's key to when its discovery became complete. */
@@ -83,6 +93,7 @@ static struct known_target *find_or_add_target(struct restart_staleness *stalene
     if (!target) {
         target = MEM_NEW(struct known_target);
         target->key = key;
+        target->progress = SCRAPE_DISCOVERING;
         map64_put(&staleness->targets, key, target);
     }
     return target;
@@ -92,8 +103,10 @@ static void forget_scrapes(struct known_target *target)
 {
     mem_free(target->times);
     labels_free(target->labels);
-    *target =
-        (struct known_target){ .key = target->key, .job = target->job, .seen_at = target->seen_at };
+    *target = (struct known_target){ .key = target->key,
+                                     .job = target->job,
+                                     .seen_at = target->seen_at,
+                                     .progress = target->progress };
 }
 
 /* Implements S3. */
@@ -337,26 +350,65 @@ static bool relabels_job(const struct scrape_config *config)
     return false;
 }
 
+/* The last scrape of a target. */
+struct last_scrape {
+    wall_ms at;         /* 0 if there was none. */
+    uint64_t successes; /* See struct target. */
+    bool counts;        /* S4 */
+};
+
+static struct last_scrape read_last_scrape(const struct restart_staleness *staleness,
+                                           const struct target *target)
+{
+    struct last_scrape last = { .at = target->stored_at };
+    last.successes = target->successes;
+    last.counts = last.successes > 0 || last.at >= staleness->failures_count_from;
+    return last;
+}
+
+/* Returns the progress of a target after its last scrape. A failure that counts has ended its
+ * series, so a rate has no second sample to wait for. */
+static enum scrape_progress next_progress(enum scrape_progress progress, struct last_scrape last)
+{
+    const bool has_failed = last.at != 0 && last.successes == 0;
+    if (progress == SCRAPE_SETTLED || last.successes >= 2 || (has_failed && last.counts))
+        return SCRAPE_SETTLED;
+    return has_failed || progress == SCRAPE_FAILING ? SCRAPE_FAILING : SCRAPE_DISCOVERED;
+}
+
+static void limit_progress(struct listing *listing, enum scrape_progress progress)
+{
+    if (progress < listing->progress)
+        listing->progress = progress;
+}
+
 static void list_target(struct listing *listing, struct listed_job *job,
                         const struct target *target, int64_t discovered_ms)
 {
     struct known_target *known = find_or_add_target(listing->staleness, target->visible);
-    const wall_ms stored_at = target->stored_at;
-    known->stored_at = known->is_listed ? min_i64(known->stored_at, stored_at) : stored_at;
+    const struct last_scrape last = read_last_scrape(listing->staleness, target);
+    const wall_ms scraped_at = last.counts ? last.at : 0;
+    known->scraped_at = known->is_listed ? min_i64(known->scraped_at, scraped_at) : scraped_at;
     known->is_listed = true;
     known->job = job->key;
     known->seen_at = max_i64(known->seen_at, listing->now);
+
+    /* Targets that keep appearing after the first discovery must not delay the markers. */
+    const bool is_latecomer = known->progress == SCRAPE_DISCOVERING && discovered_ms > 0;
+    if (is_latecomer && known->times_count == 0)
+        known->progress = SCRAPE_SETTLED;
+    known->progress = next_progress(known->progress, last);
+    limit_progress(listing, known->progress);
     if (known->was_running)
         return;
 
-    /* Targets that keep appearing after the first discovery must not delay the markers. */
-    if (!stored_at && discovered_ms <= target->interval_ms + target->timeout_ms)
+    if (!last.at && discovered_ms <= target->interval_ms + target->timeout_ms)
         job->awaits_new_target = true;
 
     const uint64_t key = instance_key(target->visible);
-    const uint64_t scraped_at = stored_at ? (uint64_t)stored_at : NOT_SCRAPED;
+    const uint64_t successor_at = scraped_at ? (uint64_t)scraped_at : NOT_SCRAPED;
     int_map64_put(&listing->successors, key,
-                  max_u64(int_map64_get(&listing->successors, key), scraped_at));
+                  max_u64(int_map64_get(&listing->successors, key), successor_at));
 }
 
 static void list_pool(void *arg, const struct scrape_pool_view *view)
@@ -374,9 +426,9 @@ static void list_pool(void *arg, const struct scrape_pool_view *view)
         int_map64_put(&listing->discovered_at, job.key, (uint64_t)discovered_at);
 
     if (!job.is_discovered)
-        listing->progress = SCRAPE_DISCOVERING;
-    else if (listing->progress == SCRAPE_SETTLED && discovered_ms <= 2 * view->config->interval_ms)
-        listing->progress = SCRAPE_DISCOVERED;
+        limit_progress(listing, SCRAPE_DISCOVERING);
+    else if (discovered_ms <= 2 * view->config->interval_ms)
+        limit_progress(listing, SCRAPE_DISCOVERED);
 
     for (size_t i = 0; i < view->active_count; i++)
         list_target(listing, &job, view->active[i].target, discovered_ms);
@@ -434,7 +486,7 @@ enum scrape_progress restart_staleness_step(struct restart_staleness *staleness,
 
         const struct listed_job *job = find_job(&listing, target->job);
         const wall_ms time =
-            target->is_listed ? target->stored_at : time_of_disappearance(&listing, target, job);
+            target->is_listed ? target->scraped_at : time_of_disappearance(&listing, target, job);
         if (time <= target->checked_before)
             continue;
         mark_ended_series(
@@ -481,6 +533,7 @@ struct restart_staleness *restart_staleness_new(struct storage *storage, wall_ms
     struct restart_staleness *staleness = MEM_NEW(struct restart_staleness);
     staleness->storage = storage;
     staleness->lookback_ms = lookback_ms;
+    staleness->failures_count_from = started_at + FAILURE_GRACE_MS;
     staleness->since = started_at - lookback_ms;
 
     struct err ignored = { 0 };

@@ -32,8 +32,9 @@ void restart_staleness_add_targets(struct restart_staleness *staleness, struct s
 /* How far scraping has come since the start. */
 enum scrape_progress {
     SCRAPE_DISCOVERING,
+    SCRAPE_FAILING,    /* A target has failed just after the start, and has not recovered yet. */
     SCRAPE_DISCOVERED, /* All providers of all jobs have answered. */
-    SCRAPE_SETTLED,    /* The targets have since had time for the two scrapes that a rate needs. */
+    SCRAPE_SETTLED,    /* The targets have since had the two scrapes that a rate needs. */
 };
 
 /* Reads the current targets and writes the markers that are due. The pools must have their first

@@ -472,8 +472,11 @@ static void finish_scrape(struct scrape *scrape, const struct scrape_append_coun
     ASSERT(scrape->stage == READING);
     if (scrape->run.appender) {
         report_outcome(scrape, counts);
-        if (commit_batch(scrape))
-            scrape->target->stored_at = scrape->run.timestamp;
+        if (commit_batch(scrape)) {
+            struct target *target = scrape->target;
+            target->successes = scrape->run.err.code == ERR_NONE ? target->successes + 1 : 0;
+            target->stored_at = scrape->run.timestamp;
+        }
     } else {
         target_report(scrape->target, scrape->run.started_wall,
                       stopwatch_seconds(scrape->run.watch), counts->series_limit_dropped,

@@ -31,7 +31,10 @@ struct target {
     bool native_histograms, always_classic_histograms, classic_to_nhcb;
     struct arena memory; /* Owns the labels and the URL. */
 
-    _Atomic wall_ms stored_at; /* The timestamp of the last scrape that was committed, or 0. */
+    /* The timestamp of the last scrape that was committed, or 0, and the number of successful
+     * scrapes in a row that end with it. The timestamp is written last and must be read first. */
+    _Atomic wall_ms stored_at;
+    _Atomic uint64_t successes;
 
     struct mutex lock; /* Protects the fields below. */
     enum target_health health;

@@ -23,6 +23,7 @@ struct staleness_service {
     atomic_uint checked_copies;
     atomic_bool is_configured; /* Until then, all jobs would seem to have been removed. */
     _Atomic enum scrape_progress progress;
+    _Atomic wall_ms settled_at;
 
     /* These belong to the thread while it runs. */
     struct buf path, saved;
@@ -36,9 +37,14 @@ struct staleness_service {
 static void check_targets(struct staleness_service *service)
 {
     mutex_lock(&service->lock);
-    if (service->is_configured)
-        service->progress =
-            restart_staleness_step(service->staleness, service->pools, clock_wall_ms());
+    if (service->is_configured) {
+        const wall_ms now = clock_wall_ms();
+        const enum scrape_progress progress =
+            restart_staleness_step(service->staleness, service->pools, now);
+        if (progress == SCRAPE_SETTLED && service->progress != SCRAPE_SETTLED)
+            service->settled_at = now;
+        service->progress = progress;
+    }
     mutex_unlock(&service->lock);
 }
 
@@ -118,6 +124,11 @@ unsigned staleness_service_checked_copies(const struct staleness_service *servic
 enum scrape_progress staleness_service_progress(const struct staleness_service *service)
 {
     return service->progress;
+}
+
+wall_ms staleness_service_settled_at(const struct staleness_service *service)
+{
+    return service->settled_at;
 }
 
 bool staleness_service_start(const struct process *process, struct storage *storage,

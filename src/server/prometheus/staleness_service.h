@@ -32,6 +32,9 @@ unsigned staleness_service_checked_copies(const struct staleness_service *servic
 /* Returns the result of the last check, without waiting. */
 enum scrape_progress staleness_service_progress(const struct staleness_service *service);
 
+/* Returns when that result last became SCRAPE_SETTLED, or 0, without waiting. */
+wall_ms staleness_service_settled_at(const struct staleness_service *service);
+
 /* Saves the list of targets and frees the service, which may be NULL. */
 void staleness_service_stop(struct staleness_service *service);
 

@@ -10,6 +10,7 @@
 /* The times of the stored samples in seconds, or 0 if there is none. */
 struct history {
     int input, input_marker, earlier_output, output;
+    int64_t settled; /* When the targets had been scraped twice. */
     bool is_discovering;
 };
 
@@ -51,7 +52,8 @@ static bool stays(struct history history)
     const struct rule_env env = { .storage = storage,
                                   .local_storage = storage,
                                   .started_at = 105000,
-                                  .leftovers_round = history.is_discovering ? 0 : 1 };
+                                  .leftovers_round = history.is_discovering ? 0 : 1,
+                                  .leftovers_from = history.settled * 1000 };
     const rule_time now = 140 * RULE_NS_PER_SECOND;
     struct err err = { 0 };
     struct rule_group *group = rule_group_new(&spec, &err);
@@ -91,6 +93,14 @@ static void recorded_series_stays_during_discovery(void **state)
     assert_true(STAYS(.input = 77, .input_marker = 107, .output = 80, .is_discovering = true));
 }
 
+/* The query is for second 140. With a query offset, that can precede the second scrape. */
+static void recorded_series_stays_for_query_before_second_scrape(void **state)
+{
+    (void)state;
+    assert_true(STAYS(.input = 77, .input_marker = 107, .output = 80, .settled = 141));
+    assert_false(STAYS(.input = 77, .input_marker = 107, .output = 80, .settled = 140));
+}
+
 /* The rule never had this result. */
 static void series_of_another_source_stays(void **state)
 {
@@ -103,6 +113,7 @@ static void series_of_another_source_stays(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(recorded_series_stays_for_query_before_second_scrape),
         cmocka_unit_test(series_of_another_source_stays),
         cmocka_unit_test(recorded_series_stays_during_discovery),
         cmocka_unit_test(series_that_a_peer_recorded_for_longer_ends),

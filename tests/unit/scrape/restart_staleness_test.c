@@ -94,6 +94,15 @@ static struct target *discover(struct fixture *f, const char *job, enum result r
     return f->started;
 }
 
+enum outcome { FAILED, SUCCEEDED };
+
+/* Records a scrape as the scraper does. */
+static void scrape(struct target *target, wall_ms time, enum outcome outcome)
+{
+    target->successes = outcome == SUCCEEDED ? target->successes + 1 : 0;
+    target->stored_at = time;
+}
+
 static enum scrape_progress step(struct fixture *f, wall_ms now)
 {
     return restart_staleness_step(f->staleness, f->pools, now);
@@ -177,7 +186,7 @@ static void check(bool honor_labels, const struct row *rows)
     f.jobs[0].honor_labels = honor_labels;
     restart(&f);
     store(&f, UP, NOW, FLOAT);
-    discover(&f, "j", COMPLETE, TARGET)->stored_at = NOW;
+    scrape(discover(&f, "j", COMPLETE, TARGET), NOW, SUCCEEDED);
 
     for (const struct row *row = rows; row->labels; row++)
         if (marker_after_step(&f, NOW, row->labels) != (row->ends ? NOW : 0))
@@ -320,7 +329,7 @@ static void relabeled_target_ends_with_first_new_scrape(void **state)
     struct target *target = discover(&f, "j", COMPLETE, TARGET ",team=x");
     assert_int_equal(marker_after_step(&f, NOW, UP), 0);
     assert_int_equal(marker_after_step(&f, NOW + 60000, UP), 0);
-    target->stored_at = NOW + 59000;
+    scrape(target, NOW + 59000, SUCCEEDED);
     assert_int_equal(marker_after_step(&f, NOW + 61000, UP), NOW + 59000);
     end(&f);
 }
@@ -363,7 +372,7 @@ static void copied_series_ends_with_a_later_scrape(void **state)
     store(&f, UP, LAST, FLOAT);
     restart(&f);
     struct target *target = discover(&f, "j", COMPLETE, TARGET);
-    target->stored_at = NOW;
+    scrape(target, NOW, SUCCEEDED);
     step(&f, NOW);
 
     const wall_ms copied_at = NOW + 7000;
@@ -371,7 +380,7 @@ static void copied_series_ends_with_a_later_scrape(void **state)
     store(&f, "__name__=m" OWN, copied_at, FLOAT);
     restart_staleness_add_targets(f.staleness, buf_view(&f.list));
     assert_int_equal(marker_after_step(&f, NOW + 8000, "__name__=m" OWN), 0);
-    target->stored_at = NOW + INTERVAL_MS;
+    scrape(target, NOW + INTERVAL_MS, SUCCEEDED);
     assert_int_equal(marker_after_step(&f, NOW + 16000, "__name__=m" OWN), NOW + INTERVAL_MS);
     end(&f);
 }
@@ -436,7 +445,7 @@ static void rolled_back_target_ends_with_first_new_scrape(void **state)
     restart(&f);
     struct target *target = discover(&f, "j", COMPLETE, TARGET ",team=x");
     assert_int_equal(marker_after_step(&f, NOW, UP), 0);
-    target->stored_at = NOW + 5000;
+    scrape(target, NOW + 5000, SUCCEEDED);
     assert_int_equal(marker_after_step(&f, NOW + 6000, UP), NOW + 5000);
     end(&f);
 }
@@ -451,7 +460,7 @@ static void target_moved_to_other_job_ends_with_first_new_scrape(void **state)
     discover(&f, "j", COMPLETE, NULL);
     struct target *target = discover(&f, "k", COMPLETE, "instance=i");
     assert_int_equal(marker_after_step(&f, NOW, UP), 0);
-    target->stored_at = NOW + 5000;
+    scrape(target, NOW + 5000, SUCCEEDED);
     assert_int_equal(marker_after_step(&f, NOW + 6000, UP), NOW + 5000);
     end(&f);
 }
@@ -471,9 +480,94 @@ static void target_with_discovered_job_label_waits_for_all_jobs(void **state)
     end(&f);
 }
 
+enum { TWO_MINUTES_LATER = STARTED + 120000 };
+
+/* Restarts a server that has scraped the series m from TARGET. Returns the target that it then
+ * discovers, which has the given labels. */
+static struct target *restart_with_target(struct fixture *f, const char *labels)
+{
+    begin(f, "j");
+    store(f, UP, LAST, FLOAT);
+    store(f, "__name__=m" OWN, LAST, FLOAT);
+    restart(f);
+    discover(f, "k", COMPLETE, NULL);
+    struct target *target = discover(f, "j", COMPLETE, labels);
+    step(f, STARTED);
+    return target;
+}
+
+static void failed_scrape_ends_series_only_after_two_minutes(void **state)
+{
+    (void)state;
+    const char *const targets[] = { TARGET, TARGET ",team=x" };
+    for (size_t i = 0; i < ARRAY_LEN(targets); i++) {
+        struct fixture f;
+        struct target *target = restart_with_target(&f, targets[i]);
+        scrape(target, TWO_MINUTES_LATER - 1, FAILED);
+        assert_int_equal(marker_after_step(&f, TWO_MINUTES_LATER + 5000, "__name__=m" OWN), 0);
+        assert_int_equal(step(&f, TWO_MINUTES_LATER + 5000), SCRAPE_FAILING);
+
+        const wall_ms later = TWO_MINUTES_LATER + INTERVAL_MS;
+        scrape(target, later, FAILED);
+        assert_int_equal(marker_after_step(&f, later, "__name__=m" OWN), later);
+        assert_int_equal(step(&f, later), SCRAPE_SETTLED);
+        end(&f);
+    }
+}
+
+static void successful_scrape_after_a_failure_ends_missing_series(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct target *target = restart_with_target(&f, TARGET);
+    scrape(target, NOW, FAILED);
+    assert_int_equal(marker_after_step(&f, NOW, "__name__=m" OWN), 0);
+    scrape(target, NOW + INTERVAL_MS, SUCCEEDED);
+    assert_int_equal(marker_after_step(&f, NOW + INTERVAL_MS, "__name__=m" OWN), NOW + INTERVAL_MS);
+    end(&f);
+}
+
+/* A rate needs two samples within its range. */
+static void scraping_settles_after_two_successes_in_a_row(void **state)
+{
+    (void)state;
+    static const struct {
+        enum outcome outcome;
+        enum scrape_progress progress;
+    } scrapes[] = {
+        { SUCCEEDED, SCRAPE_DISCOVERED }, { FAILED, SCRAPE_FAILING }, { SUCCEEDED, SCRAPE_FAILING },
+        { SUCCEEDED, SCRAPE_SETTLED },    { FAILED, SCRAPE_SETTLED },
+    };
+    struct fixture f;
+    struct target *target = restart_with_target(&f, TARGET);
+
+    /* Two intervals of the job have passed, but the target has a longer one. */
+    wall_ms now = NOW + 2 * INTERVAL_MS;
+    assert_int_equal(step(&f, now), SCRAPE_DISCOVERED);
+    for (size_t i = 0; i < ARRAY_LEN(scrapes); i++, now += INTERVAL_MS) {
+        scrape(target, now, scrapes[i].outcome);
+        assert_int_equal(step(&f, now), scrapes[i].progress);
+    }
+    end(&f);
+}
+
+static void new_target_after_first_discovery_delays_nothing(void **state)
+{
+    (void)state;
+    struct fixture f;
+    restart_with_target(&f, NULL);
+    scrape(discover(&f, "j", COMPLETE, "instance=new"), NOW, FAILED);
+    assert_int_equal(step(&f, NOW + 2 * INTERVAL_MS), SCRAPE_SETTLED);
+    end(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(failed_scrape_ends_series_only_after_two_minutes),
+        cmocka_unit_test(successful_scrape_after_a_failure_ends_missing_series),
+        cmocka_unit_test(scraping_settles_after_two_successes_in_a_row),
+        cmocka_unit_test(new_target_after_first_discovery_delays_nothing),
         cmocka_unit_test(target_with_discovered_job_label_waits_for_all_jobs),
         cmocka_unit_test(target_moved_to_other_job_ends_with_first_new_scrape),
         cmocka_unit_test(rolled_back_target_ends_with_first_new_scrape),
