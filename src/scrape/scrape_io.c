@@ -144,6 +144,8 @@ struct scrape {
     struct scrape_cache cache;
     struct scrape_append_rules rules;
     series_ref reports[REPORTS];
+    bool has_succeeded;
+    uint64_t rejected_series; /* See struct append_target. */
 
     struct scrape_request request;
     struct scrape_run run;
@@ -284,7 +286,12 @@ static struct appender *open_batch(struct scrape *scrape)
 {
     struct err err = { 0 };
     struct appender *appender = NULL;
-    const struct append_options options = { .source = scrape->target->hash };
+    const struct append_options options = {
+        .source = scrape->target->hash,
+        .target = { .job = str_hash(scrape->job->config->job_name, /*seed=*/0) | 1,
+                    .is_new = !scrape->has_succeeded,
+                    .rejected_series = scrape->rejected_series },
+    };
     if (!storage_appender(scrape->shard->scraper->options.storage, &options, &appender, &err)) {
         log_warn("Failed to open a storage appender for the scrape",
                  LOG_STR("target", scrape->target->url), LOG_ERR(&err));
@@ -492,6 +499,8 @@ static void finish_scrape(struct scrape *scrape, const struct scrape_append_coun
         histogram_observe(&shard->scraper->options.stats->duration,
                           stopwatch_seconds(scrape->run.watch));
 
+    scrape->has_succeeded |= scrape->run.err.code == ERR_NONE;
+
     /* The next scrape allocates its buffers for a response of about this size. */
     const bool is_up = scrape->run.response && scrape->run.err.code == ERR_NONE;
     scrape->previous_received_bytes = is_up ? scrape->run.response->body.n : 0;
@@ -536,11 +545,13 @@ static void parse_next_slice(void *arg)
         loop_timer_in(scrape->shard->loop, &scrape->timer, 0);
         return;
     case SCRAPE_APPEND_DONE:
+        scrape->rejected_series = appender->counts.capped;
         if (appender->counts.capped)
-            err_set(&scrape->run.err, ERR_LIMIT,
-                    "not enough memory: %llu series were rejected because the target creates "
-                    "too many (limited by TOCSIN_MEMORY_LIMIT); its other series are stored",
-                    (unsigned long long)appender->counts.capped);
+            err_set(
+                &scrape->run.err, ERR_LIMIT,
+                "not enough memory: %llu series were rejected because the target or its job "
+                "creates too many (limited by TOCSIN_MEMORY_LIMIT); its other series are stored",
+                (unsigned long long)appender->counts.capped);
         finish_scrape(scrape, &appender->counts);
         return;
     case SCRAPE_APPEND_FAILED: {

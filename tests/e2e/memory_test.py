@@ -145,6 +145,38 @@ def test_large_reply_of_a_receiver_takes_little_memory():
         assert peak_kib < 200 * 1024
 
 
+@pytest.mark.parametrize(
+    "line", [b'requests_total{user="@-%d"} 1\n', b"requests_@_%d_total 1\n"], ids=["label", "name"]
+)
+def test_explosion_on_many_pods_leaves_room_for_a_pod_of_the_same_job(line):
+    """Each scrape of 60 pods has 150 new series. Once they are rejected, a pod with 1,000 series
+    joins their job."""
+    scrapes = itertools.count()
+    series = b"".join(line % i for i in range(150))
+    healthy = b"".join(b'requests_total{path="/%d"} 1\n' % i for i in range(1000)) + b"trouble 1\n"
+    targets = Targets(
+        exploding=lambda: series.replace(b"@", b"%d" % next(scrapes)), healthy=lambda: healthy
+    )
+    addresses = targets.jobs[0]["static_configs"][0]["targets"]
+    pods_file = Path(scratch(), "pods.json")
+
+    def list_pods(*paths):
+        labels = [{"pod": str(i), "__metrics_path__": path} for i, path in enumerate(paths)]
+        pods_file.with_suffix(".new").write_text(
+            json.dumps([{"targets": addresses, "labels": one} for one in labels])
+        )
+        pods_file.with_suffix(".new").rename(pods_file)
+
+    list_pods(*["/exploding"] * 60)
+    node = Node([{"job_name": "shop", "file_sd_configs": [{"files": [str(pods_file)]}]}])
+    node.start("--memory.limit=64MiB")
+    wait_for("rejected series", lambda: node.values("count(up==0)") == [60], deadline=2 * PATIENCE)
+
+    list_pods(*["/exploding"] * 60, "/healthy")
+    node.wait_for_notification()
+    wait_for("the healthy pod", lambda: node.values("up{pod='60'}") == [1], deadline=PATIENCE)
+
+
 def test_memory_overload_fails_only_the_offending_client_or_target():
     """Under a 56 MB limit, "exploding" exposes 2,500 new series in each scrape, "bomb" decompresses
     to 60 MiB, and "metadata" has 300,000 HELP lines. They fail, as do expensive rules, queries and

@@ -380,6 +380,13 @@ struct append_options {
     /* Identifies the target or rule that writes, so that the store can reject the new series of one
      * that creates too many. With 0, the store uses the job and instance labels of each series. */
     uint64_t source;
+
+    /* Set for a target, so that the store also notices when many create too many together. */
+    struct append_target {
+        uint64_t job;             /* Identifies the scrape job. It is 0 for other sources. */
+        bool is_new;              /* No scrape of the target has succeeded yet. */
+        uint64_t rejected_series; /* The new series that the store rejected in its last scrape. */
+    } target;
 };
 
 struct appender {

@@ -424,17 +424,22 @@ struct head_series *head_series_get(struct head *head, struct labels ls, uint64_
  * themselves. For remote write and OTLP, the source is a hash of the job and instance labels. */
 static struct series_origin origin_of(const struct append_options *options, struct labels ls)
 {
+    if (options->source && options->is_essential)
+        return (struct series_origin){ .source = options->source, .class = MEMORY_RULES };
     if (options->source)
-        return (struct series_origin){ options->source,
-                                       options->is_essential ? MEMORY_RULES : MEMORY_SERIES };
+        return (struct series_origin){ .source = options->source,
+                                       .class = MEMORY_SERIES,
+                                       .target = options->target,
+                                       .metric = labels_get(ls, STR("__name__")) };
 
     uint64_t source = 0;
     for (size_t i = 0; i < ls.n; i++) {
         if (str_eq(ls.v[i].name, STR("job")) || str_eq(ls.v[i].name, STR("instance")))
             source = str_hash(ls.v[i].value, source);
     }
-    return (struct series_origin){ source,
-                                   options->is_essential ? MEMORY_RULES : MEMORY_RECEIVED_SERIES };
+    return (struct series_origin){ .source = source,
+                                   .class = options->is_essential ? MEMORY_RULES
+                                                                  : MEMORY_RECEIVED_SERIES };
 }
 
 struct head_series *head_series_admit(struct head *head, struct labels ls,

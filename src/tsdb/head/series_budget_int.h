@@ -6,6 +6,10 @@
  * a shortage, because a large target with stable series is not at fault.
  *
  * - The growth is the size by which the memory policy judges a source.
+ * - An explosion on many targets leaves each of them small, so their growth is also added up in
+ *   pools: one for the job, and one for the job and the metric name. A target is judged by the size
+ *   of a pool if it has an ordinary share of it. See "Explosions on many targets" in
+ *   docs/developers/internals/admission.md.
  * - A series grows after its creation and must fit into a WAL replay, so the policy is applied to
  *   the estimated size of the head as well as to the measured use.
  * - Remote senders choose their own labels, so one of them can appear as many small sources. They
@@ -18,6 +22,7 @@
 
 #include "base/clock.h"
 #include "base/map.h"
+#include "model/storage/storage.h"
 #include "resource/memory_policy.h"
 
 #define SERIES_BUDGET_HALF_LIFE_MS (10 * 60 * 1000)
@@ -25,13 +30,21 @@
 struct series_origin {
     uint64_t source;
     enum memory_class class;
+    struct append_target target; /* Without a job, the series belongs to no pool. */
+    struct str metric;
 };
 
 /* Zero-initialize the struct and set `memory`. */
 struct series_budget {
     struct memory_policy *memory; /* NULL accepts everything. */
     uint64_t head_bytes_peak, last_series_bytes;
-    struct int_map64 growth; /* Maps a source to its growth in bytes << 1 | recently rejected. */
+
+    /* Maps a source or a pool to its growth in bytes << 1 | recently rejected. */
+    struct int_map64 growth;
+
+    /* Maps a large pool to a struct int_map64 like `growth`, with the share of each target. */
+    struct map64 shares;
+
     uint64_t received_growth_bytes; /* The growth of all remote senders together. */
     bool has_rejected_senders;      /* The lower threshold has rejected a series since aged_at. */
     wall_ms aged_at;
@@ -48,7 +61,7 @@ enum memory_verdict series_budget_admit(struct series_budget *budget, struct ser
  * budget->memory must be set. */
 bool series_budget_allows_replay(const struct series_budget *budget, uint64_t head_bytes);
 
-/* Adds to the growth of a source. */
+/* Adds to the growth of a source and of its pools. */
 void series_budget_charge(struct series_budget *budget, struct series_origin origin,
                           uint64_t bytes);
 
