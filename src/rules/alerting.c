@@ -88,14 +88,6 @@ void alerting_deinit(struct rule *rule)
     rule->active = (struct active_alerts){ 0 };
 }
 
-void alerting_inherit(struct rule *to, struct rule *from)
-{
-    ASSERT(to->active.n == 0);
-    to->restored = from->restored;
-    to->active = from->active;
-    from->active = (struct active_alerts){ 0 };
-}
-
 enum rule_state alerting_state(const struct rule *rule)
 {
     if (rule->evaluated_at == RULE_NEVER)

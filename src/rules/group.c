@@ -9,7 +9,7 @@
  *   missing in the next one gets a staleness marker. This also happens if the rule or its group was
  *   removed (see `stale` and rule_group_retire).
  * - G2: The configuration of a group is immutable. A reload creates a new group, which inherits the
- *   state. */
+ *   state (inherit.c). */
 #include "rules/rules_int.h"
 
 #include "base/mem.h"
@@ -308,8 +308,7 @@ static void set_health(struct rule_group *group, struct rule *rule, const struct
     mutex_unlock(&group->lock);
 }
 
-/* Copies a list and its texts into one heap allocation. An empty list needs none. */
-static struct str_list copy_selectors(struct str_list selectors)
+struct str_list rule_copy_selectors(struct str_list selectors)
 {
     if (selectors.n == 0)
         return (struct str_list){ 0 };
@@ -338,7 +337,7 @@ void rule_set_empty_selectors(struct rule_group *group, struct rule *rule,
     if (same)
         return;
 
-    const struct str_list copy = copy_selectors(selectors);
+    const struct str_list copy = rule_copy_selectors(selectors);
     mutex_lock(&group->lock);
     rule->empty_selectors = copy;
     if (previous.n == 0)
@@ -571,57 +570,6 @@ bool rule_group_eq(const struct rule_group *a, const struct rule_group *b)
     for (size_t i = 0; same && i < x->rules_count; i++)
         same = rule_eq(&a->rules[i], &b->rules[i]);
     return same;
-}
-
-/* Returns the first rule of `from` with the same name and labels as rule whose state has not been
- * inherited yet, or NULL. */
-static struct rule *predecessor(const struct rule_group *from, const bool *inherited,
-                                const struct rule *rule)
-{
-    for (size_t i = 0; i < from->spec.rules_count; i++) {
-        struct rule *old = &from->rules[i];
-        if (!inherited[i] && str_eq(old->spec.name, rule->spec.name) &&
-            labels_eq(old->spec.labels, rule->spec.labels))
-            return old;
-    }
-    return NULL;
-}
-
-void rule_group_inherit(struct rule_group *group, struct rule_group *from)
-{
-    ASSERT(group != from); /* G2 */
-    bool *inherited = mem_alloc_array(from->spec.rules_count, sizeof *inherited);
-    mutex_lock(&from->lock); /* The new group has no readers yet, so it needs no lock. */
-    group->evaluation_s = from->evaluation_s;
-    group->evaluated_at = from->evaluated_at;
-    group->evaluations_until_restore = from->evaluations_until_restore;
-
-    for (size_t i = 0; i < group->spec.rules_count; i++) {
-        struct rule *rule = &group->rules[i], *old = predecessor(from, inherited, rule);
-        if (!old)
-            continue;
-        inherited[old - from->rules] = true;
-        rule->leftovers_round = old->leftovers_round;
-        rule->written = old->written;
-        old->written = (struct written_series){ 0 };
-        if (rule->spec.is_alert && old->spec.is_alert)
-            alerting_inherit(rule, old);
-        if (str_eq(rule->spec.expr, old->spec.expr)) {
-            rule->empty_selectors = copy_selectors(old->empty_selectors);
-            rule->empty_since = old->empty_since;
-        }
-    }
-    mutex_unlock(&from->lock);
-
-    /* The series of rules without a successor become stale at the next evaluation (G1). */
-    series_cache_list_append(&group->stale, from->stale.v, from->stale.n);
-    from->stale.n = 0;
-    for (size_t i = 0; i < from->spec.rules_count; i++)
-        if (!inherited[i])
-            series_cache_list_append(&group->stale, from->rules[i].written.last.v,
-                                     from->rules[i].written.last.n);
-
-    mem_free(inherited);
 }
 
 void rule_group_retire(struct rule_group *group, const struct rule_env *env, rule_time since)

@@ -7,9 +7,11 @@
  * - A removed group waits for two intervals, works once more to write staleness markers, and is
  *   then freed.
  *
+ * In both cases, a rule that has moved to another group passes its state there in the same way.
+ *
  * The scheduler maintains these invariants:
  *
- * - M1: A group and its successor are never evaluated at the same time.
+ * - M1: A rule and its successor are never evaluated at the same time.
  * - M2: tick_at is the timestamp of the last scheduled evaluation, or of the slot before the first
  *   one. The next evaluation is at tick_at + interval.
  * - M3: In a cluster, a group whose evaluation has stalled, for example on a hanging disk, is then
@@ -33,6 +35,11 @@
 /* A group is reported once it has been overdue for this long, which tolerates a brief delay. */
 #define OVERDUE_NS (30 * RULE_NS_PER_SECOND)
 
+struct moved_rule {
+    size_t from_index, to_index;
+    struct schedule *to;
+};
+
 struct schedule {
     struct rule_group *group;
     rule_time tick_at; /* See M2. */
@@ -46,9 +53,13 @@ struct schedule {
     rule_time skip_until;        /* Evaluations before this time are skipped. */
     int64_t suspended_intervals; /* Intervals since the last evaluation, after a suspension. */
     struct schedule *successor;  /* The successor that waits for this evaluation to finish. */
-    bool waits;                  /* This group is such a successor. */
+    size_t waits;                /* The hand-overs that this group is waiting for. */
     bool removed, retired;       /* `retired` is set once the staleness markers are scheduled. */
     rule_time removed_at;
+
+    /* The rules whose state goes to other groups when this evaluation has finished. */
+    struct moved_rule *moved;
+    size_t moved_count, moved_capacity;
 };
 
 struct rule_manager {
@@ -72,6 +83,7 @@ static void schedule_free(struct schedule *schedule)
 {
     ASSERT(!schedule->working);
     rule_group_release(schedule->group);
+    mem_free(schedule->moved);
     mem_free(schedule);
 }
 
@@ -252,54 +264,117 @@ static int schedule_order(const void *a, const void *b)
     return group_order((*x)->group, (*y)->group);
 }
 
-/* Moves the state of `old` to its successor schedule. */
-static void hand_over(struct schedule *old, struct schedule *schedule, rule_time now)
+/* Ends one of the waits of a new group for the state of `old`. */
+static void end_wait(struct schedule *schedule, const struct schedule *old, rule_time now)
 {
-    ASSERT(!old->working && !schedule->working); /* M1 */
-    rule_group_inherit(schedule->group, old->group);
+    ASSERT(!old->working && !schedule->working && schedule->waits > 0); /* M1 */
     if (old->stuck)
         schedule->skip_until = now + RULE_NS_PER_SECOND;
-    schedule->waits = false;
+    if (--schedule->waits > 0)
+        return;
     schedule->group->overdue_at = INT64_MAX;
     schedule->tick_at = rule_tick_before(&schedule->group->spec, now);
 }
 
-static void keep_old(struct rule_manager *manager, struct schedule *schedule)
+static void begin_wait(struct schedule *schedule, const struct schedule *old)
 {
-    ASSERT(schedule->removed || (schedule->successor && schedule->working));
-    schedule->group->superseded = true;
-    MEM_RESERVE(manager->old, manager->old_capacity, manager->old_count + 1);
-    manager->old[manager->old_count++] = schedule;
+    schedule->waits++;
+    schedule->group->overdue_at = min_i64(schedule->group->overdue_at, old->group->overdue_at);
 }
 
-/* Handles a group that is in both configurations. Returns the schedule that is active afterwards.
- */
-static struct schedule *replace(struct rule_manager *manager, struct schedule *old,
-                                struct schedule *schedule, rule_time now)
+/* Passes the state of a replaced or removed group to the groups that now have its rules. */
+static void hand_over(struct schedule *old, rule_time now)
+{
+    for (size_t i = 0; i < old->moved_count; i++) {
+        const struct moved_rule *moved = &old->moved[i];
+        rule_group_inherit_rule(moved->to->group, moved->to_index, old->group, moved->from_index);
+        end_wait(moved->to, old, now);
+    }
+    old->moved_count = 0;
+
+    if (old->successor) {
+        rule_group_inherit(old->successor->group, old->group);
+        end_wait(old->successor, old, now);
+    }
+}
+
+/* The schedules of a struct rule_group_change. */
+struct change {
+    struct schedule *before, *after;
+};
+
+/* Compares the active groups with the new ones, which are sorted too, and returns the number of
+ * changes. In `schedules`, an unchanged group is replaced by the one that is running. */
+static size_t list_changes(const struct rule_manager *manager, struct schedule **schedules,
+                           size_t n, struct change *changes)
+{
+    size_t count = 0, active = 0;
+    for (size_t i = 0; i < n; i++) {
+        const struct rule_group *group = schedules[i]->group;
+        while (active < manager->n && group_order(manager->v[active]->group, group) < 0)
+            changes[count++] = (struct change){ .before = manager->v[active++] };
+
+        struct schedule *before = NULL;
+        if (active < manager->n && group_order(manager->v[active]->group, group) == 0)
+            before = manager->v[active++];
+        if (before && rule_group_eq(before->group, group)) {
+            schedule_free(schedules[i]);
+            schedules[i] = before;
+        } else {
+            changes[count++] = (struct change){ before, schedules[i] };
+        }
+    }
+    while (active < manager->n)
+        changes[count++] = (struct change){ .before = manager->v[active++] };
+    return count;
+}
+
+/* Records in each old group where its rules have moved, and makes those groups wait for it. */
+static void link_moved_rules(const struct change *changes, size_t count)
+{
+    struct rule_group_change *groups = mem_alloc_array(count, sizeof *groups);
+    for (size_t i = 0; i < count; i++) {
+        groups[i].before = changes[i].before ? changes[i].before->group : NULL;
+        groups[i].after = changes[i].after ? changes[i].after->group : NULL;
+    }
+
+    struct rule_move *moves;
+    const size_t moves_count = rule_moves_find(groups, count, &moves);
+    for (const struct rule_move *move = moves; move < moves + moves_count; move++) {
+        struct schedule *from = changes[move->from.change].before;
+        struct schedule *to = changes[move->to.change].after;
+        MEM_RESERVE(from->moved, from->moved_capacity, from->moved_count + 1);
+        from->moved[from->moved_count++] = (struct moved_rule){ .from_index = move->from.rule,
+                                                                .to = to,
+                                                                .to_index = move->to.rule };
+        begin_wait(to, from);
+    }
+    mem_free(moves);
+    mem_free(groups);
+}
+
+/* Takes a group out of service. successor is NULL if it was removed. */
+static void supersede(struct rule_manager *manager, struct schedule *old,
+                      struct schedule *successor, rule_time now)
 {
     ASSERT(!old->waits); /* The manager was settled before the reload. */
-    if (rule_group_eq(old->group, schedule->group)) {
-        schedule_free(schedule);
-        return old;
-    }
-
-    if (old->working) {
-        old->successor = schedule;
-        schedule->waits = true;
-        schedule->group->overdue_at = old->group->overdue_at;
-        keep_old(manager, old);
+    old->successor = successor;
+    if (successor) {
+        begin_wait(successor, old);
     } else {
-        hand_over(old, schedule, now);
-        schedule_free(old);
+        old->removed = true;
+        old->removed_at = now;
     }
-    return schedule;
-}
 
-static void remove_group(struct rule_manager *manager, struct schedule *schedule, rule_time now)
-{
-    schedule->removed = true;
-    schedule->removed_at = now;
-    keep_old(manager, schedule);
+    if (!old->working)
+        hand_over(old, now);
+    if (successor && !old->working) {
+        schedule_free(old);
+        return;
+    }
+    old->group->superseded = true;
+    MEM_RESERVE(manager->old, manager->old_capacity, manager->old_count + 1);
+    manager->old[manager->old_count++] = old;
 }
 
 /* Removes the metrics of a group unless they are still in use. Their label is "file;name", which
@@ -321,8 +396,8 @@ static void forget_metrics(struct rule_manager *manager, struct rule_group *grou
 void rule_manager_apply(struct rule_manager *manager, rule_time now,
                         struct rule_group *const *groups, size_t n)
 {
-    struct schedule **schedules = mem_alloc_array(n, sizeof *schedules), **before = manager->v;
-    size_t before_count = manager->n, old_before = manager->old_count, before_index = 0;
+    struct schedule **schedules = mem_alloc_array(n, sizeof *schedules);
+    const size_t old_before = manager->old_count;
     ASSERT(rule_manager_settled(manager));
 
     for (size_t i = 0; i < n; i++) {
@@ -338,22 +413,20 @@ void rule_manager_apply(struct rule_manager *manager, rule_time now,
                                                              : FIRST_SCRAPE_NS);
     }
 
-    /* Walk both sorted lists to find the removed and the replaced groups. */
     mem_sort(schedules, n, sizeof *schedules, schedule_order);
-    for (size_t i = 0; i < n; i++) {
-        while (before_index < before_count &&
-               group_order(before[before_index]->group, schedules[i]->group) < 0)
-            remove_group(manager, before[before_index++], now);
-        if (before_index < before_count &&
-            group_order(before[before_index]->group, schedules[i]->group) == 0)
-            schedules[i] = replace(manager, before[before_index++], schedules[i], now);
+    struct change *changes = mem_alloc_array(manager->n + n, sizeof *changes);
+    const size_t changes_count = list_changes(manager, schedules, n, changes);
+    link_moved_rules(changes, changes_count);
+    for (size_t i = 0; i < changes_count; i++)
+        if (changes[i].before)
+            supersede(manager, changes[i].before, changes[i].after, now);
+    mem_free(changes);
+
+    for (size_t i = 0; i < n; i++)
         if (manager->stats && !schedules[i]->working)
             rule_stats_group(manager->stats, schedules[i]->group);
-    }
-    while (before_index < before_count)
-        remove_group(manager, before[before_index++], now);
 
-    mem_free(before);
+    mem_free(manager->v);
     manager->v = schedules;
     manager->n = n;
 
@@ -420,11 +493,9 @@ void rule_manager_done(struct rule_manager *manager, rule_time now, struct rule_
         ASSERT(schedule->working);
         schedule->working = false;
         schedule->stuck = manager->has_peers && now >= schedule->stuck_at;
-        if (schedule->successor) {
-            hand_over(schedule, schedule->successor, now);
-        } else if (!schedule->retired) {
+        hand_over(schedule, now);
+        if (schedule->removed && !schedule->retired)
             forget_metrics(manager, group);
-        }
 
         /* A replaced group is finished now. A removed one stays until it has written its staleness
          * markers. */

@@ -250,6 +250,32 @@ bool rule_group_eq(const struct rule_group *a, const struct rule_group *b);
  * during or after the call. */
 void rule_group_inherit(struct rule_group *group, struct rule_group *from);
 
+/* What a reload does to one group. `before` is NULL if it is added, and `after` if it is removed. */
+struct rule_group_change {
+    struct rule_group *before, *after;
+};
+
+/* A rule in a list of changes. */
+struct rule_position {
+    size_t change, rule;
+};
+
+/* A rule that a reload moves from the `before` of one change to the `after` of another. */
+struct rule_move {
+    struct rule_position from, to;
+};
+
+/* Pairs the rules that rule_group_inherit() leaves unmatched, by type, name and labels. Rules with
+ * the same expression are paired first. Returns the number of moves and sets *moves to an array
+ * that the caller frees. May be called during an evaluation. */
+size_t rule_moves_find(const struct rule_group_change *changes, size_t count,
+                       struct rule_move **moves);
+
+/* Moves the alerts and series of one rule to a rule of another group. Neither group may be
+ * evaluated during the call, and rule_group_inherit() must not have been called for `from`. */
+void rule_group_inherit_rule(struct rule_group *group, size_t index, struct rule_group *from,
+                             size_t from_index);
+
 /* Writes staleness markers at time `since` for all series of a removed group. */
 void rule_group_retire(struct rule_group *group, const struct rule_env *env, rule_time since);
 

@@ -172,6 +172,9 @@ MUST_CHECK bool rule_query(struct rule_eval *eval, const struct promql_expr *exp
                            struct promql_result **result, struct rule_elements *out,
                            struct err *err);
 
+/* Copies a list and its texts into one heap allocation. An empty list needs none. */
+struct str_list rule_copy_selectors(struct str_list selectors);
+
 /* Publishes a copy of the selectors of a rule that found no series at time `now`. Only
  * the thread that owns the group may call it. */
 void rule_set_empty_selectors(struct rule_group *group, struct rule *rule,
@@ -232,9 +235,6 @@ MUST_CHECK bool alerting_evaluate(struct rule_eval *eval, const struct rule_elem
 /* Restores the alerts that a rule currently has, and reports a failure. The caller must not hold
  * the group's lock. */
 void rule_restore(struct rule_eval *eval);
-
-/* Moves the alerts and the restore state to a rule that has no alerts yet. */
-void alerting_inherit(struct rule *to, struct rule *from);
 
 void alerting_deinit(struct rule *rule);
 

@@ -323,6 +323,113 @@ static void reloaded_rule_group_waits_for_running_old_version(void **state)
     end(&w);
 }
 
+static void sum_alerts(void *sum, const struct rule_view *rule)
+{
+    *(size_t *)sum += rule->alerts_count;
+}
+
+/* Returns the number of pending, firing and resolved alerts of the nth active group. */
+static size_t alerts_of_group(struct fixture *w, size_t nth)
+{
+    size_t sum = 0;
+    struct rule_list *list = rule_manager_list(w->m);
+    rule_group_read(list->v[nth], &(struct rule_reader){ .arg = &sum, .rule = sum_alerts });
+    rule_list_release(list);
+    return sum;
+}
+
+#define ALERTS(group_, name_, expr_, ...)                                                          \
+    { (group_), (name_), (expr_), .for_ms = 60000, .is_alert = true, __VA_ARGS__ }
+
+/* The rule moves to another file, to a new group, or to a group that had another rule. */
+static void moved_rule_keeps_its_alerts(void **state)
+{
+    (void)state;
+    const struct shape before[] = { ALERTS("a", "A", "vector(1)"), RECORDS("b", "r", "1") };
+    const struct shape after[][2] = {
+        { ALERTS("a", "A", "vector(1)", .file = "other"), RECORDS("b", "r", "1") },
+        { ALERTS("c", "A", "vector(2)"), RECORDS("b", "r", "1") },
+        { ALERTS("b", "A", "vector(1)"), RECORDS("a", "r", "1") },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(after); i++) {
+        struct fixture w;
+        begin(&w);
+        load_groups(&w, START, before, 2);
+        run_until(&w, START + 80 * SECOND);
+        const struct wire_time started = w.starts_at;
+        load_groups(&w, START + 80 * SECOND, after[i], 2);
+        for (rule_time now = START + 80 * SECOND; now < START + 200 * SECOND; now += SECOND) {
+            run_until(&w, now);
+            assert_true(query_value(&w, "ALERTS{alertstate='firing'}", now) == 1);
+            assert_true(query_value(&w, "r", now) == 1);
+        }
+        assert_true(w.sent > 1 && wire_time_cmp(w.starts_at, started) == 0);
+        end(&w);
+    }
+}
+
+/* The new group ends the series at its first evaluation, and not the old one at the reload. */
+static void moved_rule_takes_over_its_series(void **state)
+{
+    struct fixture w;
+    (void)state;
+    begin(&w);
+    load_groups(&w, START, &(struct shape)RECORDS("a", "r", "1"), 1);
+    run_until(&w, START + 30 * SECOND);
+    load_groups(&w, START + 30 * SECOND, &(struct shape)RECORDS("b", "r", "vector(1) < 0"), 1);
+    run_until(&w, START + 60 * SECOND);
+    assert_true(query_value(&w, "r", START + 30 * SECOND) == 1);
+    assert_true(query_value(&w, "r", START + 60 * SECOND) == -1);
+    end(&w);
+}
+
+static void moved_rule_waits_for_running_old_group(void **state)
+{
+    struct fixture w;
+    struct rule_work work, other;
+    (void)state;
+    begin(&w);
+    load_groups(&w, START, &(struct shape)ALERTS("a", "A", "vector(1)"), 1);
+    const rule_time t = rule_manager_deadline(w.m);
+    assert_true(rule_manager_next(w.m, t, &work));
+    load_groups(&w, t, &(struct shape)ALERTS("b", "A", "vector(1)"), 1);
+    assert_false(rule_manager_next(w.m, t + 15 * SECOND, &other));
+    do_work(&w, &work);
+    rule_manager_done(w.m, t + 15 * SECOND, work.group);
+    assert_int_equal(alerts_of_group(&w, 0), 1);
+    run_until(&w, t + 70 * SECOND);
+    assert_int_equal(w.sent, 1);
+    end(&w);
+}
+
+/* Of two rules with the same name and labels, only the one with vector(1) has an alert. */
+static void moved_rule_prefers_predecessor_with_same_expression(void **state)
+{
+    struct fixture w;
+    (void)state;
+    const struct shape before[] = { ALERTS("a", "A", "none"), ALERTS("b", "A", "vector(1)") };
+    const struct shape after[] = { ALERTS("c", "A", "vector(1)"), ALERTS("d", "A", "none") };
+    begin(&w);
+    load_groups(&w, START, before, 2);
+    run_until(&w, START + 10 * SECOND);
+    load_groups(&w, START + 10 * SECOND, after, 2);
+    assert_true(alerts_of_group(&w, 0) == 1 && alerts_of_group(&w, 1) == 0);
+    end(&w);
+}
+
+static void copied_rule_takes_no_alerts_from_original(void **state)
+{
+    struct fixture w;
+    (void)state;
+    const struct shape after[] = { ALERTS("a", "A", "vector(1)"), ALERTS("b", "A", "vector(2)") };
+    begin(&w);
+    load_groups(&w, START, &(struct shape)ALERTS("b", "A", "vector(1)"), 1);
+    run_until(&w, START + 10 * SECOND);
+    load_groups(&w, START + 10 * SECOND, after, 2);
+    assert_true(alerts_of_group(&w, 0) == 0 && alerts_of_group(&w, 1) == 1);
+    end(&w);
+}
+
 /* Group a records r, and group b records s. A reload at 30 s removes a. Two intervals (20 s) later,
  * r becomes stale, and its query returns -1 for an empty result. */
 static void removed_rule_group_series_become_stale(void **state)
@@ -915,6 +1022,11 @@ int main(void)
         cmocka_unit_test(complete_samples_restore_alerts_at_the_first_evaluation),
         cmocka_unit_test(rule_schedule_follows_clock_rollback),
         cmocka_unit_test(changed_rule_group_inherits_alert_state),
+        cmocka_unit_test(moved_rule_keeps_its_alerts),
+        cmocka_unit_test(moved_rule_takes_over_its_series),
+        cmocka_unit_test(moved_rule_waits_for_running_old_group),
+        cmocka_unit_test(moved_rule_prefers_predecessor_with_same_expression),
+        cmocka_unit_test(copied_rule_takes_no_alerts_from_original),
         cmocka_unit_test(reloaded_rule_group_waits_for_running_old_version),
         cmocka_unit_test(removed_rule_group_series_become_stale),
         cmocka_unit_test(alert_in_keep_firing_for_survives_restart),
