@@ -341,6 +341,13 @@ def test_helm_roles_use_the_token_of_an_existing_secret():
     assert not [a for a in container_of(documents)["args"] if "grpc" in a]
 
 
+def test_helm_single_pod_serves_samples_to_later_replicas():
+    """Without its samples, a new replica would page for a rule with absent_over_time()."""
+    single, three = (container_of(rendered("default", f"--set=replicas={n}")) for n in (1, 3))
+    assert single["ports"] == three["ports"]
+    assert single["args"] == [a for a in three["args"] if not a.startswith("--cluster.peer=")]
+
+
 def token_with_role(role):
     return {"name": "grafana", "sha256": "0" * 64, "roles": [role]}
 

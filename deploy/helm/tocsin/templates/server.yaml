@@ -3,7 +3,8 @@
 {{- $labels := include "tocsin.labels" (dict "root" . "component" "server") }}
 {{- $hosts := include "tocsin.hosts" . | splitList " " }}
 {{- $server := .Values.server.enabled }}
-{{- $copiesSamples := and $server (gt (int .Values.replicas) 1) (include "tocsin.grpcPermitted" .) }}
+{{- /* A single pod has the flags too, so that replicas which are added later get its samples. */}}
+{{- $copiesSamples := and $server (include "tocsin.grpcPermitted" .) }}
 {{- $grpc := or $copiesSamples (include "tocsin.hasQuery" .) }}
 {{- $discovery := and $server .Values.server.discovery }}
 {{- /* The remaining fifth of the volume is for compaction and the alerting data. */}}
@@ -60,8 +61,11 @@ spec:
         # A single pod gossips too, so that replicas which are added later get its silences.
         - --cluster.listen-address=[$(POD_IP)]:9094
         - --cluster.advertise-address=[$(POD_IP)]:9094
+        {{- if gt (len $hosts) 1 }}
+        {{- /* A server with peers waits for their answer when it starts with an empty disk. */}}
         {{- range $hosts }}
         - --cluster.peer={{ . }}:9094
+        {{- end }}
         {{- end }}
         {{- if $shard }}
         - --cluster.shard={{ $shard }}
