@@ -174,6 +174,23 @@ def test_single_server_ends_series_once_discovery_answers():
     server.expect_only_current_series(stopped_at)
 
 
+def test_target_that_fails_after_the_start_keeps_its_series():
+    site = Site()
+    server = Node(site)
+    server.kill()
+
+    site.shrinking.status = 503
+    site.shrinking.body = b"orders 1\n"
+    server.start_with_new_config()
+    server.expect('sum_over_time((up{instance="shrinks"} == bool 0)[1m:1s]) > 4', {"app/shrinks"})
+    for name in ("orders", "recorded"):
+        assert server.series(name) >= {"app/shrinks", "app/shrinks/left"}
+
+    site.shrinking.status = 200
+    for name in ("orders", "recorded"):
+        server.expect(name + '{instance="shrinks"}', {"app/shrinks"})
+
+
 @pytest.mark.parametrize("disk", ["kept", "empty"])
 def test_replica_ends_series_that_its_peer_still_has(disk):
     site = Site()
