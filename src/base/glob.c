@@ -12,7 +12,7 @@
 /* Bounds the depth of the search, which symbolic links can make endless. */
 #define WILDCARD_COMPONENTS_MAX 65
 
-static bool has_wildcard(struct str pattern)
+bool glob_has_wildcard(struct str pattern)
 {
     for (size_t i = 0; i < pattern.n; i++) {
         char c = pattern.p[i];
@@ -81,7 +81,7 @@ static bool check_pattern(struct str pattern, struct err *err)
 
     while (valid && str_split(&pattern, '/', &component)) {
         valid = translate_component(component, &scratch);
-        if (has_wildcard(component))
+        if (glob_has_wildcard(component))
             wildcards++;
     }
     buf_deinit(&scratch);
@@ -134,7 +134,7 @@ static void expand_component(struct fs *fs, struct str component, struct str suf
                              struct buf *list)
 {
     struct buf next = { 0 }, translated = { 0 };
-    bool search = has_wildcard(component) && translate_component(component, &translated);
+    bool search = glob_has_wildcard(component) && translate_component(component, &translated);
 
     struct str rest = buf_view(list), prefix;
     while (next_entry(&rest, &prefix)) {
@@ -155,7 +155,7 @@ bool glob_list(struct fs *fs, struct str pattern, struct buf *out, struct err *e
         return false;
 
     /* An empty last component does not match the name of any directory entry. */
-    if (fs == NULL || pattern.n == 0 || (has_wildcard(pattern) && str_ends(pattern, STR("/"))))
+    if (fs == NULL || pattern.n == 0 || (glob_has_wildcard(pattern) && str_ends(pattern, STR("/"))))
         return true;
 
     /* Start with a list that holds the empty path. */
@@ -169,7 +169,7 @@ bool glob_list(struct fs *fs, struct str pattern, struct buf *out, struct err *e
     }
 
     /* A literal last component has not been looked up yet. */
-    bool listed = has_wildcard(component);
+    bool listed = glob_has_wildcard(component);
     struct str rest = buf_view(&list), path;
     while (next_entry(&rest, &path)) {
         if (listed || fs_exists(fs, path))

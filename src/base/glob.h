@@ -16,6 +16,9 @@
 
 #include <stdbool.h>
 
+/* Returns false if the pattern is a plain path, without any of the characters above. */
+bool glob_has_wildcard(struct str pattern);
+
 /* Appends the paths that match the pattern to out, each followed by a NUL byte. The paths are
  * sorted component by component. It is not an error if nothing matches, and directories that cannot
  * be read are skipped. If fs is NULL, only validates the pattern.

@@ -174,6 +174,17 @@ static void retry_files(struct app *app, enum startup_wait before, enum startup_
     }
 }
 
+/* Sets the line that `systemctl status` shows, because `systemctl start` waits without a message. */
+static void set_systemd_status(struct app *app, enum startup_wait wait)
+{
+    struct buf message = { 0 };
+    app->startup.has_status = wait != STARTUP_COMPLETE;
+    buf_printf(&message, "STATUS=%s%s", app->startup.has_status ? "Not ready: " : "",
+               policy_startup_wait_text(wait));
+    (void)systemd_notify(buf_view(&message));
+    buf_deinit(&message);
+}
+
 /* Records why the server is not ready yet, or makes it ready. */
 static void report_startup(void *arg, enum startup_wait wait)
 {
@@ -183,6 +194,8 @@ static void report_startup(void *arg, enum startup_wait wait)
 
     const enum startup_wait before = atomic_exchange(&app->startup.wait, wait);
     retry_files(app, before, wait);
+    if (app->startup.has_status ? wait != before : wait != STARTUP_COMPLETE)
+        set_systemd_status(app, wait);
     if (wait == before)
         return;
     if (wait != STARTUP_COMPLETE) {

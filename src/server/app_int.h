@@ -66,6 +66,7 @@ struct app {
     struct {
         _Atomic enum startup_wait wait;
         mono_ms retry_at; /* When a replica without its rules reads its files again. */
+        bool has_status;  /* systemd shows a reason. */
 
         /* Without a supervisor, the main thread checks the copy of samples. */
         mono_ms serving_since;

@@ -83,11 +83,22 @@ bool policy_sender_is_too_large(struct sender_footprint sender, struct memory_us
     return sender.grown_bytes > max_u64(allowed_bytes, SENDER_ALLOWED_BYTES_MIN);
 }
 
+size_t policy_startup_faults(const struct startup_state *state)
+{
+    if (!state->metrics_ready)
+        return STARTUP_FAULTS_MAX;
+    return min_size(state->invalid_files + state->missing_files, STARTUP_FAULTS_MAX - 1);
+}
+
 enum startup_wait policy_startup_wait(const struct startup_state *state)
 {
     const bool may_get_answer =
         state->waited_ms < (state->has_peers ? PEER_ANSWER_MS : STARTUP_WAIT_MS);
-    const bool stops_for_fault = may_get_answer || state->shard_has_rules;
+
+    /* An older peer reports only whether it is valid, and may lack the same files. */
+    const bool is_invalid = !state->metrics_ready || state->invalid_files > 0;
+    const bool stops_for_fault =
+        may_get_answer || state->shard_has_fewer_faults || (is_invalid && state->shard_is_valid);
 
     if (!state->metrics_ready && state->metrics_failed)
         return stops_for_fault ? STARTUP_METRICS_FAILED : STARTUP_COMPLETE;
@@ -96,7 +107,7 @@ enum startup_wait policy_startup_wait(const struct startup_state *state)
         return may_get_answer || is_covered ? STARTUP_METRICS_STARTING : STARTUP_COMPLETE;
     }
 
-    if (state->skipped_rule_file && stops_for_fault)
+    if (policy_startup_faults(state) > 0 && stops_for_fault)
         return STARTUP_RULE_FILE_SKIPPED;
     if (state->is_copying && (may_get_answer || state->shard_ready))
         return STARTUP_COPYING;
@@ -109,7 +120,8 @@ const char *policy_startup_wait_text(enum startup_wait wait)
         [STARTUP_METRICS_STARTING] = "waiting for the metrics process to start",
         [STARTUP_METRICS_FAILED] =
             "the metrics process has failed, so no rule is evaluated; the log has the error",
-        [STARTUP_RULE_FILE_SKIPPED] = "an invalid rule file was skipped; the log has the error",
+        [STARTUP_RULE_FILE_SKIPPED] =
+            "an invalid or missing rule file was skipped; the log has the error",
         [STARTUP_COPYING] = "waiting for missed samples from peers",
         [STARTUP_COMPLETE] = "",
     };

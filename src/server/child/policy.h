@@ -75,16 +75,26 @@ struct startup_state {
     int64_t waited_ms;
     bool has_peers; /* Other servers are configured as peers. */
 
-    bool metrics_ready;     /* The Prometheus component runs. */
-    bool metrics_failed;    /* Its process has failed at least once. */
-    bool skipped_rule_file; /* It runs without the rules of an invalid file. */
-    bool is_copying;        /* It may still get samples from a peer, and has not stalled. */
+    bool metrics_ready;  /* The Prometheus component runs. */
+    bool metrics_failed; /* Its process has failed at least once. */
+    bool is_copying;     /* It may still get samples from a peer, and has not stalled. */
+
+    /* The rule files that it skips. A missing file is a path without wildcards. */
+    size_t invalid_files, missing_files;
 
     /* What the peers have answered within PEER_ANSWER_MS. */
-    bool peer_ready;      /* Another replica is ready. */
-    bool shard_ready;     /* One of the same shard is. */
-    bool shard_has_rules; /* Such a replica also evaluates all its rule files. */
+    bool peer_ready;     /* Another replica is ready. */
+    bool shard_ready;    /* One of the same shard is. */
+    bool shard_is_valid; /* Such a replica also runs its metrics process without invalid files. */
+    bool shard_has_fewer_faults; /* Such a replica has reported a lower policy_startup_faults(). */
 };
+
+/* The faults of a replica whose metrics process does not run. Any number of files counts for less.
+ */
+#define STARTUP_FAULTS_MAX 256
+
+/* Returns the number of rule files that a replica skips, or STARTUP_FAULTS_MAX. */
+size_t policy_startup_faults(const struct startup_state *state);
 
 enum startup_wait {
     STARTUP_METRICS_STARTING,

@@ -290,8 +290,12 @@ struct startup_state prometheus_startup_state(struct prometheus *prom)
 {
     struct startup_state state = {
         .metrics_ready = true,
-        .skipped_rule_file = gauge_get(&prom->stats.rule_files_skipped) > 0,
+        .invalid_files = (size_t)gauge_get(&prom->stats.rule_files_skipped),
     };
+
+    /* Without alerting, there is no gossip to tell whether the peers lack the same files. */
+    if (prom->rules && prom->process->is_combined)
+        state.missing_files = rules_thread_missing_files(prom->rules);
     if (prom->copy) {
         const struct copy_status status = sample_copy_status(prom->copy);
         state.has_peers = true;

@@ -98,8 +98,15 @@ struct rules_loaded *rules_load(const struct config *config,
     struct map seen = { 0 };
     bool ok = true;
     loaded->config = config_retain(config);
-    for (size_t i = 0; ok && i < config->prometheus.rule_files.n; i++)
-        ok = glob_list(options->fs, config->prometheus.rule_files.v[i], &files, err);
+    for (size_t i = 0; ok && i < config->prometheus.rule_files.n; i++) {
+        const struct str pattern = config->prometheus.rule_files.v[i];
+        const size_t bytes_before = files.n;
+        ok = glob_list(options->fs, pattern, &files, err);
+        if (ok && files.n == bytes_before && !glob_has_wildcard(pattern)) {
+            loaded->missing_files++;
+            log_warn("Skipping a rule file that does not exist", LOG_STR("file", pattern));
+        }
+    }
 
     size_t failed = 0;
     struct str rest = buf_view(&files), file;

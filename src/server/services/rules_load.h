@@ -13,6 +13,7 @@ struct rules_loaded {
     size_t n, capacity;
     struct err first_error; /* The first error that was found in a file. */
     size_t skipped_files;   /* The number of invalid files that skip_invalid has left out. */
+    size_t missing_files;   /* The number of paths without wildcards that name no file. */
 };
 
 struct rules_load_options {
@@ -24,8 +25,8 @@ struct rules_load_options {
     bool skip_invalid; /* An invalid file is left out as a whole and does not fail the load. */
 };
 
-/* Loads each file that matches a rule_files pattern once. A pattern may match nothing. If a file is
- * invalid, it logs every error and, unless skip_invalid is set, returns NULL with the
+/* Loads each file that matches a rule_files pattern once. A pattern may match nothing, and a
+ * missing file is only logged and counted. If a file is invalid, it logs every error and, unless skip_invalid is set, returns NULL with the
  * first in err. The caller frees the result. */
 MUST_CHECK struct rules_loaded *rules_load(const struct config *config,
                                            const struct rules_load_options *options,

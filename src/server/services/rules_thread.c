@@ -37,6 +37,7 @@ struct rules_thread {
     size_t evaluations_count;    /* Evaluations that have not ended. */
     atomic_bool stopping;
     _Atomic uint64_t hash;
+    atomic_size_t missing_files;
     struct storage_progress progress;
     mono_ms skips_expire_at; /* The rules to skip are chosen again then, as their ranges move on. */
 
@@ -528,6 +529,7 @@ static void commit_config(void *arg, void *prepared, struct reload_commit *commi
     struct rules_thread *rules = arg;
     rules->loaded = true;
     rules->next = prepared;
+    rules->missing_files = rules->next->missing_files;
     if (rules->options.skipped_files)
         gauge_set(rules->options.skipped_files, (double)rules->next->skipped_files);
     rules->next_commit = commit;
@@ -541,6 +543,11 @@ struct rule_list *rules_thread_list(void *rules_thread)
     struct rule_list *list = rules->list ? rule_list_retain(rules->list) : NULL;
     mutex_unlock(&rules->lock);
     return list;
+}
+
+size_t rules_thread_missing_files(const struct rules_thread *rules)
+{
+    return rules->missing_files;
 }
 
 uint64_t rules_thread_hash(const struct rules_thread *rules)

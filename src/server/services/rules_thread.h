@@ -80,6 +80,10 @@ MUST_CHECK struct rules_thread *rules_thread_start(const struct rules_thread_opt
  * May be called on any thread. */
 struct rule_list *rules_thread_list(void *rules_thread);
 
+/* Returns how many paths without wildcards named no file when the configuration was last loaded.
+ * May be called on any thread. */
+size_t rules_thread_missing_files(const struct rules_thread *rules);
+
 /* Returns a hash of the active rules, or 0 if there is none. May be called on any thread. */
 uint64_t rules_thread_hash(const struct rules_thread *rules);
 

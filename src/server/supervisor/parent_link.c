@@ -607,7 +607,8 @@ void parent_link_set_readiness(struct parent_link *link, const struct startup_st
 {
     struct buf message = { 0 };
     pb_write_bool(&message, READINESS_FIELD_COPYING, state->is_copying);
-    pb_write_bool(&message, READINESS_FIELD_SKIPPED_RULE_FILE, state->skipped_rule_file);
+    pb_write_u64(&message, READINESS_FIELD_INVALID_FILES, state->invalid_files);
+    pb_write_u64(&message, READINESS_FIELD_MISSING_FILES, state->missing_files);
     send_message(link, MESSAGE_READINESS, &message);
 }
 

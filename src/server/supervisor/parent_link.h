@@ -39,7 +39,7 @@ void parent_link_set_gossip_receiver(struct parent_link *link,
 /* Registers for the results of reloads. All other participants must have been added. */
 void parent_link_join_reloads(struct parent_link *link);
 
-/* Reports the fields is_copying and skipped_rule_file of `state`. */
+/* Reports the fields is_copying, invalid_files and missing_files of `state`. */
 void parent_link_set_readiness(struct parent_link *link, const struct startup_state *state);
 
 /* Reports that the first configuration is applied. The rules will have fresh samples after

@@ -36,7 +36,7 @@ enum message_type {
     MESSAGE_GROUPS,    /* The ID of each configured rule group, as 8 little-endian bytes. */
     MESSAGE_RULES,     /* 1 hash, 2 count, 3 labels_hash: see alerting_link.set_rules */
     MESSAGE_STATUS,    /* See protocol_conditions_write(). */
-    MESSAGE_READINESS, /* 1 is_copying, 2 skipped_rule_file: see struct startup_state */
+    MESSAGE_READINESS, /* 1 is_copying, 2 invalid_files, 3 missing_files: see startup_state */
     MESSAGE_DRAINED,   /* empty: the child has sent its last alerts */
 
     /* In both directions. */
@@ -50,7 +50,12 @@ enum { MEMORY_FIELD_BYTES = 1, MEMORY_FIELD_LIMIT, MEMORY_FIELDS };
 enum { READY_FIELD_FILES = 1, READY_FIELD_SETTLE_MS, READY_FIELDS };
 enum { LOADED_FIELD_ERROR = 1, LOADED_FIELD_FILES, LOADED_FIELDS };
 enum { RULES_FIELD_HASH = 1, RULES_FIELD_COUNT, RULES_FIELD_LABELS_HASH, RULES_FIELDS };
-enum { READINESS_FIELD_COPYING = 1, READINESS_FIELD_SKIPPED_RULE_FILE, READINESS_FIELDS };
+enum {
+    READINESS_FIELD_COPYING = 1,
+    READINESS_FIELD_INVALID_FILES,
+    READINESS_FIELD_MISSING_FILES,
+    READINESS_FIELDS
+};
 enum { GOSSIP_FIELD_KEY = 1, GOSSIP_FIELD_BYTES, GOSSIP_FIELDS };
 
 enum start_field {

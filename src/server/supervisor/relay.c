@@ -7,6 +7,7 @@
 #include "base/dropped.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/num.h"
 #include "base/wire/pb.h"
 #include "io/os/clock_io.h"
 
@@ -21,9 +22,10 @@
 /* A hung child delays /metrics and the explanation of an alert by at most this long. */
 #define FETCH_TIMEOUT_MS 2000
 
-#define READY_QUESTION      "?"
-#define READY_ANSWER        "!"
-#define READY_WITHOUT_RULES "-"
+#define READY_QUESTION "?"
+#define READY_ANSWER   "!"
+#define READY_INVALID  "-"
+#define READY_FAULTS   "="
 
 #define PROMETHEUS_PORT 9090
 
@@ -181,10 +183,48 @@ void relay_gossip_from_child(struct supervisor *supervisor, struct str message)
                                fields[GOSSIP_FIELD_BYTES].bytes);
 }
 
+static void broadcast_readiness(struct supervisor *supervisor, const char *message)
+{
+    alertmanager_broadcast(supervisor->options.alerts, STR(SUPERVISOR_GOSSIP_KEY), str_c(message));
+}
+
 void relay_ask_peers(struct supervisor *supervisor)
 {
-    alertmanager_broadcast(supervisor->options.alerts, STR(SUPERVISOR_GOSSIP_KEY),
-                           STR(READY_QUESTION));
+    broadcast_readiness(supervisor, READY_QUESTION);
+}
+
+/* Records a peer's answer. Those from this shard start with `prefix`. */
+static void record_answer(struct supervisor *supervisor, struct str answer, struct str prefix)
+{
+    const mono_ms until = mono_add(loop_now(supervisor->loop), PEER_ANSWER_MS);
+    supervisor->startup.peer_ready_until = until;
+    if (!str_starts(answer, prefix))
+        return;
+
+    const struct str detail = str_from(answer, prefix.n);
+    uint64_t faults;
+    if (detail.n == 0)
+        supervisor->startup.shard_valid_until = until;
+    if (detail.n == 0 || str_eq(detail, STR(READY_INVALID)))
+        supervisor->startup.shard_ready_until = until;
+    if (str_starts(detail, STR(READY_FAULTS)) &&
+        num_parse_u64(str_from(detail, 1), /*base=*/10, &faults) && faults < STARTUP_FAULTS_MAX)
+        supervisor->startup.shard_faults_until[faults] = until;
+}
+
+/* The number of faults has a message of its own, because older peers compare whole messages. */
+static void send_answers(struct supervisor *supervisor, const char *prefix)
+{
+    const struct startup_state state = supervisor_child_state(supervisor);
+    const bool is_valid = state.metrics_ready && state.invalid_files == 0;
+    char answer[48];
+    snprintf(answer, sizeof answer, "%s%s", prefix, is_valid ? "" : READY_INVALID);
+    broadcast_readiness(supervisor, answer);
+    if (state.metrics_ready) {
+        snprintf(answer, sizeof answer, "%s" READY_FAULTS "%zu", prefix,
+                 policy_startup_faults(&state));
+        broadcast_readiness(supervisor, answer);
+    }
 }
 
 /* Records that a peer is ready, or answers a peer's question. One broadcast answers all peers,
@@ -193,26 +233,16 @@ static void receive_readiness(struct supervisor *supervisor, struct str message)
 {
     const mono_ms now = loop_now(supervisor->loop);
     const unsigned shard = (unsigned)supervisor->options.process->options->cluster.shard;
-    char answer[16] = READY_ANSWER;
+    char prefix[16] = READY_ANSWER;
     if (shard)
-        snprintf(answer, sizeof answer, READY_ANSWER "%u", shard);
-    char without_rules[sizeof answer + 1];
-    snprintf(without_rules, sizeof without_rules, "%s" READY_WITHOUT_RULES, answer);
+        snprintf(prefix, sizeof prefix, READY_ANSWER "%u", shard);
 
     if (str_starts(message, STR(READY_ANSWER))) {
-        const mono_ms until = mono_add(now, PEER_ANSWER_MS);
-        supervisor->startup.peer_ready_until = until;
-        if (str_eq(message, str_c(answer)) || str_eq(message, str_c(without_rules)))
-            supervisor->startup.shard_ready_until = until;
-        if (str_eq(message, str_c(answer)))
-            supervisor->startup.shard_has_rules_until = until;
+        record_answer(supervisor, message, str_c(prefix));
     } else if (supervisor->phase == SUPERVISOR_SERVING &&
                now.ms - supervisor->startup.answered_at.ms >= HEARTBEAT_INTERVAL_MS / 2) {
-        const bool has_rules =
-            child_is_ready(supervisor->child.state) && !supervisor->child.skipped_rule_file;
         supervisor->startup.answered_at = now;
-        alertmanager_broadcast(supervisor->options.alerts, STR(SUPERVISOR_GOSSIP_KEY),
-                               str_c(has_rules ? answer : without_rules));
+        send_answers(supervisor, prefix);
     }
 }
 

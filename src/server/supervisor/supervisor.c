@@ -136,6 +136,15 @@ static void report_startup(void *arg)
     supervisor->options.report_startup(supervisor->options.arg, supervisor->startup.wait);
 }
 
+struct startup_state supervisor_child_state(const struct supervisor *supervisor)
+{
+    return (struct startup_state){ .metrics_ready = child_is_ready(supervisor->child.state),
+                                   .metrics_failed = supervisor->startup.child_failed,
+                                   .is_copying = supervisor->child.is_copying,
+                                   .invalid_files = supervisor->child.invalid_files,
+                                   .missing_files = supervisor->child.missing_files };
+}
+
 /* Reports to the main thread why the server still waits, or that it has started. */
 static void check_startup(struct supervisor *supervisor)
 {
@@ -143,22 +152,21 @@ static void check_startup(struct supervisor *supervisor)
         return;
 
     const mono_ms now = loop_now(supervisor->loop);
-    const struct startup_state state = {
-        .waited_ms = now.ms - supervisor->startup.serving_since.ms,
-        .has_peers = gossip_options_have_peers(supervisor->options.process->options),
-        .metrics_ready = child_is_ready(supervisor->child.state),
-        .metrics_failed = supervisor->startup.child_failed,
-        .skipped_rule_file = supervisor->child.skipped_rule_file,
-        .is_copying = supervisor->child.is_copying,
-        .peer_ready = mono_before(now, supervisor->startup.peer_ready_until),
-        .shard_ready = mono_before(now, supervisor->startup.shard_ready_until),
-        .shard_has_rules = mono_before(now, supervisor->startup.shard_has_rules_until),
-    };
+    struct startup_state state = supervisor_child_state(supervisor);
+    const size_t faults = policy_startup_faults(&state);
+    state.waited_ms = now.ms - supervisor->startup.serving_since.ms;
+    state.has_peers = gossip_options_have_peers(supervisor->options.process->options);
+    state.peer_ready = mono_before(now, supervisor->startup.peer_ready_until);
+    state.shard_ready = mono_before(now, supervisor->startup.shard_ready_until);
+    state.shard_is_valid = mono_before(now, supervisor->startup.shard_valid_until);
+    for (size_t fewer = 0; fewer < faults; fewer++)
+        state.shard_has_fewer_faults |=
+            mono_before(now, supervisor->startup.shard_faults_until[fewer]);
 
     /* The repaired files may differ in their alerting sections too. */
-    const bool has_rules = state.metrics_ready && !state.skipped_rule_file;
-    if (has_rules && policy_startup_lacks_rules(supervisor->startup.wait))
+    if (faults < supervisor->startup.faults && policy_startup_lacks_rules(supervisor->startup.wait))
         reload_request(supervisor->options.process->reload, /*request=*/NULL);
+    supervisor->startup.faults = faults;
 
     supervisor->startup.wait = policy_startup_wait(&state);
     if (supervisor->startup.wait == STARTUP_COMPLETE) {
@@ -311,7 +319,8 @@ static void receive(void *arg, uint8_t type, struct str payload)
         struct pb_field fields[READINESS_FIELDS];
         (void)pb_last_fields(payload, fields, ARRAY_LEN(fields));
         child->is_copying = pb_bool(&fields[READINESS_FIELD_COPYING]);
-        child->skipped_rule_file = pb_bool(&fields[READINESS_FIELD_SKIPPED_RULE_FILE]);
+        child->invalid_files = (size_t)pb_u64(&fields[READINESS_FIELD_INVALID_FILES]);
+        child->missing_files = (size_t)pb_u64(&fields[READINESS_FIELD_MISSING_FILES]);
     } else if (type == MESSAGE_LOADED) {
         reloads_child_loaded(supervisor, payload);
     } else if (type == MESSAGE_DRAINED) {

@@ -30,9 +30,10 @@ struct child {
     struct memory_demand reported_demand;
     bool stop_requested;
     bool has_groups; /* It has reported its rule groups, which are in supervisor.groups. */
-    bool is_copying, skipped_rule_file; /* See MESSAGE_READINESS. */
-    int64_t settle_ms;                  /* See parent_link_ready(). */
-    int64_t ready_ms; /* For how long the process was ready. It is set when it exits. */
+    bool is_copying; /* See MESSAGE_READINESS, also for the next line. */
+    size_t invalid_files, missing_files;
+    int64_t settle_ms; /* See parent_link_ready(). */
+    int64_t ready_ms;  /* For how long the process was ready. It is set when it exits. */
 };
 
 /* A configuration that no child has accepted or rejected yet. */
@@ -74,7 +75,10 @@ struct supervisor {
         mono_ms serving_since;
 
         /* The peers' answers count until these times; see struct startup_state. */
-        mono_ms peer_ready_until, shard_ready_until, shard_has_rules_until;
+        mono_ms peer_ready_until, shard_ready_until, shard_valid_until;
+        mono_ms shard_faults_until[STARTUP_FAULTS_MAX]; /* By the number that was reported. */
+
+        size_t faults;       /* The result of policy_startup_faults() at the last check. */
         mono_ms answered_at; /* When this replica last reported that it is ready. */
 
         _Atomic enum startup_wait wait; /* The main thread reads it in report_call. */
@@ -115,6 +119,9 @@ void supervisor_resume_main(struct supervisor *supervisor);
 
 /* Sends a message if there is a child that can receive it. */
 void supervisor_send(struct supervisor *supervisor, enum message_type type, struct str payload);
+
+/* Returns the part of the startup state that describes the current child. */
+struct startup_state supervisor_child_state(const struct supervisor *supervisor);
 
 /* Starts the next child now if it is waiting for its back-off. */
 void supervisor_skip_back_off(struct supervisor *supervisor);

@@ -43,13 +43,16 @@ static void supervisor_measures_memory_more_often_near_the_limit(void **state)
 
 #define FAILED  .metrics_failed = true
 #define RUNNING .metrics_ready = true
-#define SKIPPED RUNNING, .skipped_rule_file = true
+#define SKIPPED RUNNING, .invalid_files = 1
+#define MISSING RUNNING, .missing_files = 1
 #define COPYING RUNNING, .is_copying = true
 
 #define NO_ANSWER    .has_peers = true
 #define OTHER_SHARD  NO_ANSWER, .peer_ready = true
 #define BROKEN_PEER  OTHER_SHARD, .shard_ready = true
-#define HEALTHY_PEER BROKEN_PEER, .shard_has_rules = true
+#define VALID_PEER   BROKEN_PEER, .shard_is_valid = true
+#define BETTER_PEER  BROKEN_PEER, .shard_has_fewer_faults = true
+#define HEALTHY_PEER VALID_PEER, .shard_has_fewer_faults = true
 
 /* A rollout must not replace a peer that has what this replica lacks, but a shard must get a ready
  * replica. Each state begins with the milliseconds since the start. */
@@ -83,6 +86,16 @@ static void startup_waits_only_while_a_peer_may_have_more(void **state)
         { { DAY, SKIPPED, HEALTHY_PEER }, STARTUP_RULE_FILE_SKIPPED },
         { { DAY, SKIPPED, .is_copying = true, BROKEN_PEER }, STARTUP_COPYING },
 
+        { { DAY, FAILED, BETTER_PEER }, STARTUP_METRICS_FAILED },
+        { { DAY, SKIPPED, BETTER_PEER }, STARTUP_RULE_FILE_SKIPPED },
+        { { DAY, MISSING, HEALTHY_PEER }, STARTUP_RULE_FILE_SKIPPED },
+        { { 29999, MISSING, NO_ANSWER }, STARTUP_RULE_FILE_SKIPPED },
+
+        /* The peer lacks the same file, or is too old to count its faults. */
+        { { 30000, MISSING, VALID_PEER }, STARTUP_COMPLETE },
+        { { DAY, SKIPPED, VALID_PEER }, STARTUP_RULE_FILE_SKIPPED },
+        { { DAY, FAILED, VALID_PEER }, STARTUP_METRICS_FAILED },
+
         { { 4999, COPYING }, STARTUP_COPYING },
         { { 5000, COPYING }, STARTUP_COMPLETE },
         { { 29999, COPYING, NO_ANSWER }, STARTUP_COPYING },
@@ -94,6 +107,15 @@ static void startup_waits_only_while_a_peer_may_have_more(void **state)
         if (wait != cases[i].wait)
             fail_msg("case %zu has the reason \"%s\"", i, policy_startup_wait_text(wait));
     }
+}
+
+static void failed_process_is_worse_than_any_number_of_files(void **state)
+{
+    (void)state;
+    assert_int_equal(policy_startup_faults(&(struct startup_state){ SKIPPED, .missing_files = 2 }),
+                     3);
+    assert_true(policy_startup_faults(&(struct startup_state){ RUNNING, .invalid_files = 100000 }) <
+                policy_startup_faults(&(struct startup_state){ FAILED }));
 }
 
 static void sender_is_killed_only_for_growth_under_pressure(void **state)
@@ -150,6 +172,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(sender_is_hung_if_it_spins_or_sleeps_but_not_throttled),
+        cmocka_unit_test(failed_process_is_worse_than_any_number_of_files),
         cmocka_unit_test(sender_is_killed_only_for_growth_under_pressure),
         cmocka_unit_test(metrics_process_restart_delay_doubles_up_to_its_limit),
         cmocka_unit_test(missing_heartbeat_is_a_hang_sooner_than_a_stalled_thread),
