@@ -366,8 +366,7 @@ static void evaluate_rule(struct rule_eval *eval)
     rule->failed = !ok && !eval->rejected;
     if (rule->spec.is_alert && !eval->alerts_sent)
         alerting_publish_unknown(eval);
-    if (ok && !rule->spec.is_alert && rule->leftovers_round < eval->env->leftovers_round &&
-        eval->query_ms >= eval->env->leftovers_from) {
+    if (ok && !rule->spec.is_alert && rule_leftovers_are_due(eval)) {
         rule->leftovers_round = eval->env->leftovers_round;
         rule_end_leftovers(eval);
     }

@@ -92,6 +92,19 @@ static void end_own_series(struct rule_eval *eval, const struct leftovers *lefto
     promql_result_free(result);
 }
 
+bool rule_leftovers_are_due(const struct rule_eval *eval)
+{
+    const struct rule_env *env = eval->env;
+    if (eval->rule->leftovers_round >= env->leftovers_round)
+        return false;
+    if (env->restores_at_once)
+        return true;
+
+    /* After a gap, a rate needs two new samples, which may come from a target or another rule. */
+    const wall_ms recorded_twice_at = env->started_at + 2 * eval->group->spec.interval_ms;
+    return eval->query_ms >= env->scraped_twice_at && eval->query_ms >= recorded_twice_at;
+}
+
 void rule_end_leftovers(struct rule_eval *eval)
 {
     const struct rule_env *env = eval->env;

@@ -139,7 +139,7 @@ struct rule_env {
     /* Whenever this grows, each recording rule ends the series that an earlier process or a peer
      * has left of it. It is 0 while a result may be empty only because of the restart. */
     unsigned leftovers_round;
-    wall_ms leftovers_from; /* The same doubt applies to a query with an earlier timestamp. */
+    wall_ms scraped_twice_at; /* When the targets had been scraped twice since started_at. */
 
     /* For how long an alert is held while the scrape of its target fails. It is at most
      * ALERT_GRACE_MS_MAX, and 0 holds no alert. */

@@ -213,6 +213,9 @@ MUST_CHECK bool rule_write_stale(const struct rule_env *env, const struct writte
 /* Returns the labels that a recording rule writes for an element, as rule_labels() does. */
 struct labels rule_recorded_labels(struct rule_eval *eval, const struct rule_element *element);
 
+/* Returns true if the rule should call rule_end_leftovers() after this evaluation. */
+bool rule_leftovers_are_due(const struct rule_eval *eval);
+
 /* Writes staleness markers for the series that a recording rule produced before this process
  * evaluated it, and has not written now. Errors are ignored (leftovers.c). */
 void rule_end_leftovers(struct rule_eval *eval);

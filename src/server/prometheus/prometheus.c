@@ -621,8 +621,7 @@ static struct storage_progress get_storage_progress(void *arg)
     const enum scrape_progress needed = progress.has_recent ? SCRAPE_DISCOVERED : SCRAPE_SETTLED;
     if (staleness_service_progress(prom->staleness) >= needed)
         progress.leftovers_round = 1 + staleness_service_checked_copies(prom->staleness);
-    if (!progress.has_recent)
-        progress.leftovers_from = staleness_service_settled_at(prom->staleness);
+    progress.scraped_twice_at = staleness_service_settled_at(prom->staleness);
     return progress;
 }
 

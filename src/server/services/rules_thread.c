@@ -319,7 +319,7 @@ static struct rule_env env_of(const struct rules_thread *rules)
         .grace_ms = rules->options.grace_ms,
         .restores_at_once = rules->progress.has_recent,
         .leftovers_round = rules->progress.leftovers_round,
-        .leftovers_from = rules->progress.leftovers_from,
+        .scraped_twice_at = rules->progress.scraped_twice_at,
         .started_at = rules->started_at,
         .short_restart_ms = rules->options.short_restart_ms,
         .missing_data_grace_ms = rules->options.missing_data_grace_ms,

@@ -18,7 +18,7 @@ struct storage_progress {
     bool has_recent;    /* They have been, including the peer's rule results and alert states. */
     wall_ms awaited_history;  /* See `until` of rule_groups_await_history(). */
     unsigned leftovers_round; /* See struct rule_env. */
-    wall_ms leftovers_from;   /* See struct rule_env. */
+    wall_ms scraped_twice_at; /* See struct rule_env. */
 };
 
 struct rules_thread_options {

@@ -10,6 +10,7 @@
 /* The times of the stored samples in seconds, or 0 if there is none. */
 struct history {
     int input, input_marker, earlier_output, output;
+    int64_t started; /* The default is 105. */
     int64_t settled; /* When the targets had been scraped twice. */
     bool is_discovering;
 };
@@ -51,9 +52,9 @@ static bool stays(struct history history)
     };
     const struct rule_env env = { .storage = storage,
                                   .local_storage = storage,
-                                  .started_at = 105000,
+                                  .started_at = history.started ? history.started * 1000 : 105000,
                                   .leftovers_round = history.is_discovering ? 0 : 1,
-                                  .leftovers_from = history.settled * 1000 };
+                                  .scraped_twice_at = history.settled * 1000 };
     const rule_time now = 140 * RULE_NS_PER_SECOND;
     struct err err = { 0 };
     struct rule_group *group = rule_group_new(&spec, &err);
@@ -101,6 +102,14 @@ static void recorded_series_stays_for_query_before_second_scrape(void **state)
     assert_false(STAYS(.input = 77, .input_marker = 107, .output = 80, .settled = 140));
 }
 
+/* The rule may take the rate of a series that is recorded every 10 seconds. */
+static void recorded_series_stays_for_two_evaluation_intervals(void **state)
+{
+    (void)state;
+    assert_true(STAYS(.input = 77, .input_marker = 107, .output = 80, .started = 121));
+    assert_false(STAYS(.input = 77, .input_marker = 107, .output = 80, .started = 120));
+}
+
 /* The rule never had this result. */
 static void series_of_another_source_stays(void **state)
 {
@@ -114,6 +123,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(recorded_series_stays_for_query_before_second_scrape),
+        cmocka_unit_test(recorded_series_stays_for_two_evaluation_intervals),
         cmocka_unit_test(series_of_another_source_stays),
         cmocka_unit_test(recorded_series_stays_during_discovery),
         cmocka_unit_test(series_that_a_peer_recorded_for_longer_ends),
