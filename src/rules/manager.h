@@ -42,8 +42,8 @@ void rule_manager_free(struct rule_manager *manager);
 
 /* Replaces the set of groups and takes over the caller's references. Unchanged groups keep running.
  * A changed group waits for the running evaluation of its predecessor and inherits its alerts and
- * series. So does a group that a rule has moved to. The other series of a removed group are marked stale two intervals later.
- * rule_manager_settled() must be true before the call. */
+ * series. So does a group that a rule has moved to. The other series of a removed group are marked
+ * stale two intervals later. rule_manager_settled() must be true before the call. */
 void rule_manager_apply(struct rule_manager *manager, rule_time now,
                         struct rule_group *const *groups, size_t n);
 

@@ -250,7 +250,7 @@ bool rule_group_eq(const struct rule_group *a, const struct rule_group *b);
  * during or after the call. */
 void rule_group_inherit(struct rule_group *group, struct rule_group *from);
 
-/* What a reload does to one group. `before` is NULL if it is added, and `after` if it is removed. */
+/* One group in a reload. `before` is NULL if it is added, and `after` if it is removed. */
 struct rule_group_change {
     struct rule_group *before, *after;
 };

@@ -174,7 +174,7 @@ static void retry_files(struct app *app, enum startup_wait before, enum startup_
     }
 }
 
-/* Sets the line that `systemctl status` shows, because `systemctl start` waits without a message. */
+/* Sets the line that `systemctl status` shows, because `systemctl start` prints nothing. */
 static void set_systemd_status(struct app *app, enum startup_wait wait)
 {
     struct buf message = { 0 };

@@ -89,8 +89,7 @@ struct startup_state {
     bool shard_has_fewer_faults; /* Such a replica has reported a lower policy_startup_faults(). */
 };
 
-/* The faults of a replica whose metrics process does not run. Any number of files counts for less.
- */
+/* The faults of a replica without a metrics process. Any number of files counts for less. */
 #define STARTUP_FAULTS_MAX 256
 
 /* Returns the number of rule files that a replica skips, or STARTUP_FAULTS_MAX. */

@@ -26,8 +26,8 @@ struct rules_load_options {
 };
 
 /* Loads each file that matches a rule_files pattern once. A pattern may match nothing, and a
- * missing file is only logged and counted. If a file is invalid, it logs every error and, unless skip_invalid is set, returns NULL with the
- * first in err. The caller frees the result. */
+ * missing file is only logged and counted. If a file is invalid, it logs every error and, unless
+ * skip_invalid is set, returns NULL with the first in err. The caller frees the result. */
 MUST_CHECK struct rules_loaded *rules_load(const struct config *config,
                                            const struct rules_load_options *options,
                                            struct err *err);

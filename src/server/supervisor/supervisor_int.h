@@ -30,10 +30,10 @@ struct child {
     struct memory_demand reported_demand;
     bool stop_requested;
     bool has_groups; /* It has reported its rule groups, which are in supervisor.groups. */
-    bool is_copying; /* See MESSAGE_READINESS, also for the next line. */
-    size_t invalid_files, missing_files;
-    int64_t settle_ms; /* See parent_link_ready(). */
-    int64_t ready_ms;  /* For how long the process was ready. It is set when it exits. */
+    bool is_copying; /* See MESSAGE_READINESS. */
+    size_t invalid_files, missing_files; /* See MESSAGE_READINESS. */
+    int64_t settle_ms;                   /* See parent_link_ready(). */
+    int64_t ready_ms; /* For how long the process was ready. It is set when it exits. */
 };
 
 /* A configuration that no child has accepted or rejected yet. */
