@@ -1,6 +1,6 @@
 /* Passes the state of rules to their successors at a reload.
  *
- * * As in Prometheus, a rule first looks for its predecessor in the group with the same file and
+ * As in Prometheus, a rule first looks for its predecessor in the group with the same file and
  * name. Unlike there, a rule without one may then take the state of a rule that has left another
  * group. Otherwise moving a rule would resolve its alerts, and notify them again after `for`. */
 #include "rules/rules_int.h"
