@@ -37,7 +37,7 @@ static bool same_route(const struct alert_route *a, const struct alert_route *b)
 {
     return !supersedes(a->resolution, b->resolution) && !supersedes(b->resolution, a->resolution) &&
            a->reopened_at == b->reopened_at && same_period(a->steps, b->steps) &&
-           a->postponed_step == b->postponed_step;
+           a->postponed_step == b->postponed_step && a->replaced_steps_at == b->replaced_steps_at;
 }
 
 bool alert_incident_set_route(struct alert_incident *incident, uint64_t id,
@@ -78,6 +78,7 @@ static struct alert_route merge_routes(struct alert_route ours, const struct ale
     if (supersedes(theirs->resolution, ours.resolution))
         ours.resolution = theirs->resolution;
     ours.reopened_at = max_i64(ours.reopened_at, theirs->reopened_at);
+    ours.replaced_steps_at = max_i64(ours.replaced_steps_at, theirs->replaced_steps_at);
 
     const bool closed_together = theirs->steps.closed_at == ours.steps.closed_at;
     if (theirs->steps.closed_at > ours.steps.closed_at ||
@@ -110,7 +111,8 @@ wall_ms alert_incident_latest_time(const struct alert_incident *incident)
     for (size_t i = 0; i < incident->routes_count; i++) {
         const struct alert_route *route = &incident->routes[i];
         const wall_ms times[] = { route->resolution.ends_at, route->reopened_at,
-                                  route->steps.began_at, route->steps.closed_at };
+                                  route->steps.began_at, route->steps.closed_at,
+                                  route->replaced_steps_at };
         for (size_t k = 0; k < ARRAY_LEN(times); k++)
             latest = max_i64(latest, times[k]);
     }
@@ -137,5 +139,7 @@ void alert_incident_correct_clock(struct alert_incident *incident, wall_ms now)
             route->resolution = (struct alert_resolution){ 0 };
         if (route->reopened_at > now)
             route->reopened_at = 0;
+        if (route->replaced_steps_at > now)
+            route->replaced_steps_at = 0;
     }
 }

@@ -53,6 +53,9 @@ struct alert_route {
      * Read both through alert_reports_route(), which applies the end of the current one. */
     struct alert_period steps;
     uint32_t postponed_step;
+
+    /* The beginning of earlier steps, which continue if a sender refutes their end, or 0. */
+    wall_ms replaced_steps_at;
 };
 
 struct alert_incident {

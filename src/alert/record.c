@@ -138,10 +138,13 @@ static void write_varints(struct buf *out, enum alert_field field, const int64_t
 static void write_route(struct buf *out, const struct alert_route *route)
 {
     const struct alert_resolution *resolution = &route->resolution;
-    const int64_t values[] = { (int64_t)route->id,    route->steps.began_at, route->steps.closed_at,
-                               route->postponed_step, route->reopened_at,    resolution->state,
-                               /*reserved=*/0,        resolution->ends_at };
-    write_varints(out, FIELD_ROUTE, values, ARRAY_LEN(values));
+    const int64_t values[] = { (int64_t)route->id,      route->steps.began_at,
+                               route->steps.closed_at,  route->postponed_step,
+                               route->reopened_at,      resolution->state,
+                               /*reserved=*/0,          resolution->ends_at,
+                               route->replaced_steps_at };
+    const size_t omitted = route->replaced_steps_at ? 0 : 1;
+    write_varints(out, FIELD_ROUTE, values, ARRAY_LEN(values) - omitted);
 }
 
 void alert_record_write(struct buf *out, fingerprint fp, const struct alert_reports *set,
@@ -316,7 +319,8 @@ static bool parse_route(struct str field, struct alert_route *route)
                                 &route->reopened_at,
                                 &state,
                                 &reserved,
-                                &resolution->ends_at };
+                                &resolution->ends_at,
+                                &route->replaced_steps_at };
     if (!varint_take(&field, &id) || !parse_times(field, values, ARRAY_LEN(values)) || step < 0 ||
         step > UINT32_MAX || state < 0 || state > ALERT_RESOLUTION_SETTLED)
         return false;

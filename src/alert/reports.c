@@ -244,18 +244,25 @@ bool alert_reports_fired_before(const struct alert_reports *set, struct wire_tim
     return false;
 }
 
-/* Returns the start of the earliest firing that refutes the last end of the incident, or 0. A
- * Prometheus or a rule has renewed it since that end, and still reports it (rule 12). Other clients
- * may reuse a start time, and a sender that has died renews nothing. */
-static wall_ms refuting_start(const struct alert_reports *set, struct wire_time now)
+/* Returns the start of the earliest firing that a Prometheus or a rule began before the last end of
+ * the incident, has renewed after `renewed_after`, and still reports. Returns 0 if there is none. */
+static wall_ms start_before_end(const struct alert_reports *set, struct wire_time now,
+                                wall_ms renewed_after)
 {
-    const wall_ms closed_at = set->incident.period.closed_at;
     wall_ms first = 0;
     for (const struct alert_report *report = set->v; report < set->v + set->n; report++)
         if (alert_source_is_one_firing(report->source) && is_unexpired(report, now) &&
-            report->starts_at < closed_at && wire_time_to_ms(report->updated_at) > closed_at)
+            report->starts_at < set->incident.period.closed_at &&
+            wire_time_to_ms(report->updated_at) > renewed_after)
             first = first ? min_i64(first, report->starts_at) : report->starts_at;
     return first;
+}
+
+/* Returns the start of the earliest firing that refutes the last end of the incident, or 0 (rule
+ * 12). Other clients may reuse a start time, and a sender that has died renews nothing. */
+static wall_ms refuting_start(const struct alert_reports *set, struct wire_time now)
+{
+    return start_before_end(set, now, /*renewed_after=*/set->incident.period.closed_at);
 }
 
 struct alert_period alert_reports_ack_period(const struct alert_reports *set, struct wire_time now)
@@ -274,6 +281,12 @@ struct alert_route alert_reports_route(const struct alert_reports *set, struct w
         route.steps.began_at = 0;
     if (route.steps.closed_at < valid_from)
         route.postponed_step = 0;
+
+    /* The steps have started again before the renewal that refutes the end has arrived. */
+    if (refuted_from && !route.postponed_step && route.replaced_steps_at >= refuted_from &&
+        route.replaced_steps_at < route.steps.began_at)
+        route.steps = (struct alert_period){ .began_at = route.replaced_steps_at,
+                                             .closed_at = route.replaced_steps_at - 1 };
     return route;
 }
 
@@ -626,6 +639,26 @@ static void on_flushed(struct alert_reports *set, struct wire_time now, struct a
         close_incident(set, date_end(set, wire_time_to_ms(now)));
 }
 
+/* Starts the steps, or resumes them at postponed_step if that is not 0 (rule 13). */
+static void start_steps(const struct alert_reports *set, struct wire_time now,
+                        struct alert_route *route, uint32_t postponed_step)
+{
+    const struct alert_route before = *route;
+    const wall_ms closed_at = max_i64(before.steps.closed_at, set->incident.period.closed_at);
+    route->steps.began_at = max_i64(wire_time_to_ms(now), closed_at + 1);
+    route->postponed_step = postponed_step;
+
+    /* New steps record the end that they follow, so that they replace older ones in a merge. */
+    if (!postponed_step)
+        route->steps.closed_at = closed_at;
+
+    /* A sender that never saw that end may still refute it, and the old steps then continue. */
+    if (before.postponed_step)
+        route->replaced_steps_at = route->steps.began_at;
+    else if (before.replaced_steps_at < max_i64(start_before_end(set, now, INT64_MIN), 1))
+        route->replaced_steps_at = before.steps.began_at;
+}
+
 static bool on_finding(struct alert_reports *set, struct wire_time now,
                        const struct alert_event *event)
 {
@@ -646,11 +679,7 @@ static bool on_finding(struct alert_reports *set, struct wire_time now,
     } else if (event->kind == ALERT_END_DELIVERED && is_owed) {
         route.resolution.state = ALERT_RESOLUTION_SETTLED;
     } else if (event->kind == ALERT_STEPS_STARTED && !alert_period_is_open(current.steps)) {
-        /* New steps record the end that they follow, so that they replace older ones in a merge. */
-        if (!current.postponed_step)
-            route.steps.closed_at = max_i64(route.steps.closed_at, closed_before);
-        route.steps.began_at = max_i64(now_ms, max_i64(route.steps.closed_at, closed_before) + 1);
-        route.postponed_step = current.postponed_step;
+        start_steps(set, now, &route, current.postponed_step);
     } else if (event->kind == ALERT_STEP_POSTPONED && alert_period_is_open(current.steps)) {
         route.steps.closed_at = max_i64(event->time, route.steps.began_at);
         route.postponed_step = event->step;

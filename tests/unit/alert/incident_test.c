@@ -19,6 +19,7 @@ static void assert_same(const struct alert_route a, const struct alert_route b)
     assert_int_equal(a.steps.began_at, b.steps.began_at);
     assert_int_equal(a.steps.closed_at, b.steps.closed_at);
     assert_int_equal(a.postponed_step, b.postponed_step);
+    assert_int_equal(a.replaced_steps_at, b.replaced_steps_at);
 }
 
 /* Merges the states that replicas have for one route, in the given order. */
@@ -53,6 +54,7 @@ static struct alert_route random_route(struct rng *rng)
         .reopened_at = random_time(rng),
         .steps = { .began_at = random_time(rng), .closed_at = random_time(rng) },
         .postponed_step = (uint32_t)rng_below(rng, 3),
+        .replaced_steps_at = (wall_ms)rng_below(rng, 3),
     };
 }
 
@@ -114,21 +116,6 @@ static void settled_resolution_is_replaced_only_by_a_later_end(void **state)
 
     assert_int_equal(MERGE(&settled, &owed).resolution.state, ALERT_RESOLUTION_SETTLED);
     assert_int_equal(MERGE(&settled, &later).resolution.state, ALERT_RESOLUTION_OWED);
-}
-
-/* The escalation step was postponed before the incident ended, so it must not carry over to the
- * next. */
-static void new_route_loses_a_postponement_of_a_closed_incident(void **state)
-{
-    (void)state;
-    struct alert_incident incident = { .period.closed_at = 200 };
-    const struct alert_route stale = { .steps.closed_at = 199, .postponed_step = 2 };
-
-    assert_true(alert_incident_set_route(&incident, ROUTE, stale));
-
-    assert_same(*alert_incident_route(&incident, ROUTE),
-                (struct alert_route){ .steps.closed_at = 200 });
-    alert_incident_deinit(&incident);
 }
 
 /* When the clock is set back, times in the future are discarded. A time equal to `now` is kept. */

@@ -1401,6 +1401,36 @@ static void steps_outlast_an_end_only_while_a_sender_refutes_it(void **state)
     }
 }
 
+/* A misses some scrapes at 60 s and at 200 s. Each time, it fires again and its page goes out before
+ * the next renewal of B, which has missed none. */
+static void steps_that_started_again_continue_after_a_late_refutation(void **state)
+{
+    (void)state;
+    start_firing(local, PROMETHEUS_A, at_s(0));
+    start_firing(local, PROMETHEUS_B, at_s(0));
+    record_flush_event(local, ALERT_STEPS_STARTED, at_s(10));
+
+    int64_t fired_s = 0;
+    for (int64_t gap_s = 60; gap_s <= 200; gap_s += 140) {
+        post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = gap_s, .starts_s = fired_s,
+                               .ends_s = gap_s));
+        flush(local, at_s(gap_s + 5));
+        fired_s = gap_s + 15;
+        start_firing(local, PROMETHEUS_A, at_s(fired_s));
+        record_flush_event(local, ALERT_STEPS_STARTED, at_s(gap_s + 45));
+        assert_int_equal(steps_start_s(local, gap_s + 45), gap_s + 45);
+
+        const struct report renewal = {
+            .from = PROMETHEUS_B, .received_s = gap_s + 50, .starts_s = 0, .ends_s = gap_s + 290
+        };
+        post(local, spec_of(renewal));
+        share_with(peer, at_s(gap_s + 50));
+
+        assert_int_equal(steps_start_s(local, gap_s + 50), 10);
+        assert_int_equal(steps_start_s(peer, gap_s + 50), 10);
+    }
+}
+
 /* The peer starts the steps at 21 s, before it learns of the end at 20 s. */
 static void end_advances_past_steps_that_a_peer_started_just_after_it(void **state)
 {
@@ -3174,6 +3204,7 @@ int main(void)
         TEST(backdated_resolution_ends_the_steps),
         TEST(incident_after_a_false_end_begins_with_its_first_report),
         TEST(steps_outlast_an_end_only_while_a_sender_refutes_it),
+        TEST(steps_that_started_again_continue_after_a_late_refutation),
         TEST(end_advances_past_steps_that_a_peer_started_just_after_it),
         TEST(steps_of_a_new_incident_replace_older_ones_in_a_merge),
         TEST(delivered_resolution_is_no_longer_owed),
