@@ -353,10 +353,10 @@ static void write_notes(const struct totals *totals, struct json_writer *writer)
     jw_key_array(writer, STR("notes"));
     if (both || production || shadow) {
         buf_printf(&note,
-                   "Other incidents were not observed or depend on the phase of the group timers, "
-                   "as between any two "
-                   "Alertmanagers. Of these %llu, production notified %llu and the shadow %llu.",
-                   both + production + shadow, both + production, both + shadow);
+                   "Incidents that were too short to compare or not fully observed: %llu (%llu "
+                   "notified by both, %llu only by production, %llu only by the shadow). They do "
+                   "not affect the result.",
+                   both + production + shadow, both, production, shadow);
         jw_str(writer, buf_view(&note));
     }
     if (totals->unobserved_ms >= 1000) {

@@ -138,7 +138,7 @@ static void short_incidents_of_either_side_decide_nothing(void **state)
     fire(A, 5 * MINUTE);
     fire(B, MINUTE);
     production_notifies(B);
-    expect(0, "Of these 2, production notified 1 and the shadow 1.");
+    expect(0, "2 (0 notified by both, 1 only by production, 1 only by the shadow)");
     expect(0, "unknown");
 }
 
