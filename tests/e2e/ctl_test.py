@@ -894,7 +894,10 @@ def test_tocsinctl_warns_once_of_server_version_mismatch():
             assert (
                 code == 0
                 and err.count("Warning: ") == warnings
-                and (not warnings or "(0.35.0)" in err and "(0.25.0)" in err)
+                and (
+                    not warnings
+                    or "runs Alertmanager 0.25.0, and tocsinctl expects Alertmanager 0.35." in err
+                )
             ), err
 
 

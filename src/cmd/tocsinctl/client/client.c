@@ -197,9 +197,10 @@ static struct ctl_client *make_client(struct ctl *ctl)
     struct ctl_client *client = MEM_NEW(struct ctl_client);
     client->loop = loop_new("ctl");
     client->http = http_client_new(
-        client->loop,
-        &(struct http_client_options){
-            .user_agent = arena_printf(ctl->arena, "%s/" VERSION_OF_ALERTMANAGER, ctl->name) });
+        client->loop, &(struct http_client_options){
+                          .user_agent = arena_printf(
+                              ctl->arena, "%s/%s", ctl->name,
+                              ctl_wording(ctl, TOCSIN_VERSION, VERSION_OF_ALERTMANAGER)) });
 
     arena_init(&client->config_arena, ARENA_NO_LIMIT);
     http_client_config_init(&client->config);
@@ -325,7 +326,14 @@ static void check_version(struct ctl *ctl, struct ctl_response response)
         version = str_from(revision, prefix.n);
         client_version = STR(TOCSIN_VERSION);
     }
-    if (version.n && !str_eq(minor_version(version), minor_version(client_version)))
+    if (version.n == 0 || str_eq(minor_version(version), minor_version(client_version)))
+        return;
+
+    if (!is_tocsin && ctl->persona != CTL_AMTOOL)
+        fprintf(stderr,
+                "Warning: the server runs Alertmanager %.*s, and %s expects Alertmanager %.*s.\n",
+                STR_ARG(version), ctl->name, STR_ARG(minor_version(client_version)));
+    else
         fprintf(stderr, "Warning: %s version (%.*s) and %s version (%.*s) are different.\n",
                 ctl->name, STR_ARG(client_version), is_tocsin ? "tocsin" : "alertmanager",
                 STR_ARG(version));
