@@ -379,6 +379,22 @@ def test_flags_have_their_documented_effect():
     assert "scrape_native_histograms" in server.output(), server.output()
 
 
+def test_feature_that_became_a_flag_names_that_flag():
+    """The pairs are from the release notes of Prometheus 3.0."""
+    flags = {
+        "agent": "--agent",
+        "remote-write-receiver": "--web.enable-remote-write-receiver",
+        "otlp-write-receiver": "--web.enable-otlp-receiver",
+        "auto-gomaxprocs": "--auto-gomaxprocs",
+        "auto-gomemlimit": "--auto-gomemlimit",
+    }
+    server = Server(
+        "scrape_configs: []\n",
+        extra=[f"--storage.tsdb.path={scratch()}", "--enable-feature=" + ",".join(flags)],
+    )
+    assert all(flag in server.output() for flag in flags.values()), server.output()
+
+
 def test_feature_flags_apply_and_unknown_ones_warn():
     server = Server(
         "scrape_configs: [{job_name: a}]\n" + QUIET,

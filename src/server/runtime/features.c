@@ -6,6 +6,9 @@
 
 #define NONE FEATURES
 
+#define REPLACED_BY(flag) "Ignoring a feature that has become a flag; use " flag " instead"
+#define ALWAYS_ENABLED    "This feature is always enabled"
+
 static const struct {
     const char *name;
     enum feature feature;
@@ -21,7 +24,8 @@ static const struct {
     { "utf8-strict-mode", FEATURE_UTF8_STRICT_MODE,
       "Matchers are parsed with the UTF-8 syntax only" },
     { "auto-gomemlimit", FEATURE_AUTO_GOMEMLIMIT,
-      "The feature auto-gomemlimit has no effect; use TOCSIN_MEMORY_LIMIT" },
+      "The feature auto-gomemlimit has no effect, nor has the flag --auto-gomemlimit; use "
+      "TOCSIN_MEMORY_LIMIT" },
     { "event-recorder", FEATURE_EVENT_RECORDER, "Event recorder enabled" },
     { "exemplar-storage", FEATURE_EXEMPLAR_STORAGE, "Exemplars are kept in memory (experimental)" },
     { "promql-experimental-functions", FEATURE_PROMQL_EXPERIMENTAL_FUNCTIONS,
@@ -49,10 +53,11 @@ static const struct {
     { "extra-scrape-metrics", FEATURE_EXTRA_SCRAPE_METRICS,
       "extra_scrape_metrics defaults to true" },
     { "zstd-scrape", FEATURE_ZSTD_SCRAPE, "Scrapes request zstd compression (experimental)" },
-    { "agent", NONE, NULL },
-    { "auto-gomaxprocs", NONE, NULL },
+    { "agent", NONE, REPLACED_BY("--agent") },
+    { "auto-gomaxprocs", NONE,
+      "This feature has become the flag --auto-gomaxprocs, which has no effect in tocsin" },
     { "delayed-compaction", NONE, NULL },
-    { "expand-external-labels", NONE, NULL },
+    { "expand-external-labels", NONE, ALWAYS_ENABLED },
     { "fast-startup", NONE, NULL },
     { "histograms-st-encoding", NONE, NULL },
     { "memory-snapshot-on-shutdown", NONE,
@@ -61,21 +66,22 @@ static const struct {
     { "muted-alerts-in-nflog", NONE, NULL },
     { "native-histograms", NONE,
       "This feature has no effect; the setting scrape_native_histograms has replaced it" },
-    { "new-service-discovery-manager", NONE, NULL },
-    { "no-default-scrape-port", NONE, NULL },
+    { "new-service-discovery-manager", NONE, ALWAYS_ENABLED },
+    { "no-default-scrape-port", NONE, ALWAYS_ENABLED },
     { "old-ui", NONE, NULL },
     { "ooo-native-histograms", NONE, NULL },
     { "openmetrics2", NONE,
       "This feature has no effect: targets must offer a format other than OpenMetrics 2.0" },
-    { "promql-at-modifier", NONE, NULL },
+    { "otlp-write-receiver", NONE, REPLACED_BY("--web.enable-otlp-receiver") },
+    { "promql-at-modifier", NONE, ALWAYS_ENABLED },
     { "promql-duration-expr", NONE, NULL },
     { "promql-extended-range-selectors", NONE,
       "This feature has no effect: the anchored and smoothed modifiers are always available" },
-    { "promql-negative-offset", NONE, NULL },
+    { "promql-negative-offset", NONE, ALWAYS_ENABLED },
     { "promql-unquoted-utf8-names", NONE,
       "This feature has no effect: names with dots or non-ASCII letters must be quoted" },
     { "query-cost", NONE, NULL },
-    { "remote-write-receiver", NONE, NULL },
+    { "remote-write-receiver", NONE, REPLACED_BY("--web.enable-remote-write-receiver") },
     { "search-api", NONE, NULL },
     { "st-storage", NONE,
       "This feature has no effect: start timestamps are neither stored nor sent by remote write; "
