@@ -5,7 +5,10 @@
 #include "config/lint_int.h"
 #include "config/listed_targets.h"
 #include "model/duration.h"
+#include "promql/migration.h"
 #include "rules/rule_file.h"
+
+#define MIGRATION_REMEDY "use the replacement, which also works in Prometheus 2"
 
 /* ---- Rule files ---- */
 
@@ -84,6 +87,13 @@ static void check_rules(struct str path, struct str text, struct rule_file_optio
             "correct it; one invalid rule fails the reload of all rules");
         options->report(options->arg, &finding);
     }
+    for (size_t i = 0; i < file.warnings_count; i++)
+        options->report(options->arg, &(struct config_finding){ .kind = FINDING_NEEDS_PROMETHEUS_2,
+                                                                .file = path,
+                                                                .line = file.warnings[i].line,
+                                                                .field = file.warnings[i].field,
+                                                                .message = file.warnings[i].message,
+                                                                .remedy = MIGRATION_REMEDY });
     if (file.doc.has_more_documents)
         options->report(options->arg, &(struct config_finding){
                                           .kind = FINDING_IGNORED_SETTING,
@@ -152,17 +162,24 @@ static void follow_files(const struct config *config, struct str_list patterns,
 
 #define TARGET_REMEDY "correct the address of the target, or the relabeling rules that change it"
 
+/* Moves the linter to the section of a job. A job from another file is reported at the section that
+ * includes the file, whose line is then returned. Otherwise the result is 0. */
+static uint32_t enter_job(struct linter *linter, size_t index)
+{
+    const bool is_included = index >= linter->config->prometheus.scrape_configs_count;
+    const struct yaml_node *section =
+        lint_enter_section(linter, is_included ? "scrape_config_files" : "scrape_configs");
+    return is_included && section ? section->line : 0;
+}
+
 static void check_job(struct linter *linter, size_t index, const struct listed_targets *targets,
                       int64_t lookback_ms)
 {
     const struct prometheus_config *prometheus = &linter->config->prometheus;
     const struct scrape_config *job = prometheus->jobs[index];
 
-    /* A job from another file is reported at the section that includes the file. */
-    const bool is_included = index >= prometheus->scrape_configs_count;
-    const struct yaml_node *section =
-        lint_enter_section(linter, is_included ? "scrape_config_files" : "scrape_configs");
-    const uint32_t line = is_included && section ? section->line : job->line;
+    const uint32_t include_line = enter_job(linter, index);
+    const uint32_t line = include_line ? include_line : job->line;
 
     struct err err = { 0 };
     if (!listed_targets_check_job(targets, job, &err))
@@ -200,6 +217,96 @@ static void check_targets(const struct config *config, const struct config_check
         if (!listed_targets_check_alertmanagers(&targets, &alerting->alertmanagers[i], &err))
             lint_report_as(&linter, FINDING_INVALID_TARGET, alerting->alertmanagers[i].line,
                            TARGET_REMEDY, "%s", err.text);
+    }
+    buf_deinit(&linter.field);
+    arena_deinit(&arena);
+}
+
+/* ---- Relabeling ---- */
+
+/* Finds the part of a rule's regex that applies to the source label `index`. Returns false unless
+ * the separators divide the regex into one part for each source label. */
+static bool find_regex_part(const struct relabel_rule *rule, size_t index, struct str *part)
+{
+    *part = rule->regex_text;
+    if (rule->source_labels_count == 1)
+        return true;
+    if (rule->separator.n != 1)
+        return false;
+
+    size_t count = 0;
+    struct str rest = rule->regex_text, next;
+    while (str_split(&rest, rule->separator.p[0], &next))
+        if (count++ == index)
+            *part = next;
+    return count == rule->source_labels_count;
+}
+
+/* Reports a rule that keeps or drops series by a bound that is stored in another spelling. `owner`
+ * names the job or the endpoint. */
+static void check_relabel_bounds(const struct linter *linter, const struct relabel_rule *rule,
+                                 uint32_t line, struct str owner, struct arena *arena)
+{
+    if (rule->action != RELABEL_KEEP && rule->action != RELABEL_DROP)
+        return;
+
+    for (size_t i = 0; i < rule->source_labels_count; i++) {
+        const struct str name = rule->source_labels[i];
+        struct str part;
+        struct matcher matcher;
+        if (!promql_is_bound_label(name) || !find_regex_part(rule, i, &part) ||
+            !matcher_init(&matcher, MATCH_RE, name, part, &(struct err){ 0 }))
+            continue;
+
+        struct promql_bound_repair repair;
+        if (promql_bound_repair(&matcher, arena, &repair)) {
+            const struct str before =
+                str_sub(rule->regex_text, 0, (size_t)(part.p - rule->regex_text.p));
+            const struct str after = str_from(rule->regex_text, before.n + part.n);
+            lint_report_as(linter, FINDING_NEEDS_PROMETHEUS_2, line, MIGRATION_REMEDY,
+                           "%.*s: the regex does not match %.*s in the stored form %.*s; write "
+                           "'%.*s(?:%.*s)%.*s'",
+                           STR_ARG(owner), STR_ARG(name), STR_ARG(repair.stored), STR_ARG(before),
+                           STR_ARG(repair.pattern), STR_ARG(after));
+        }
+        matcher_deinit(&matcher);
+    }
+}
+
+/* Checks a list up to the first rule that rewrites a bound, which may restore the old spelling.
+ * Findings are reported at include_line, unless it is 0. */
+static void check_relabel_rules(const struct linter *linter, const struct relabel_rule *rules,
+                                size_t count, uint32_t include_line, struct str owner,
+                                struct arena *arena)
+{
+    for (size_t i = 0; i < count && !promql_is_bound_label(rules[i].target_label); i++)
+        check_relabel_bounds(linter, &rules[i], include_line ? include_line : rules[i].line, owner,
+                             arena);
+}
+
+void config_check_relabeling(const struct config *config, config_finding_fn *report, void *arg)
+{
+    const struct prometheus_config *prometheus = &config->prometheus;
+    struct linter linter = { .config = config, .report = report, .arg = arg };
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+
+    for (size_t i = 0; i < prometheus->jobs_count; i++) {
+        const struct scrape_config *job = prometheus->jobs[i];
+        const uint32_t include_line = enter_job(&linter, i);
+        const struct str owner = arena_printf(&arena, "job %s", bind_quote(job->job_name).text);
+        check_relabel_rules(&linter, job->metric_relabel, job->metric_relabel_count, include_line,
+                            owner, &arena);
+        arena_reset(&arena);
+    }
+
+    for (size_t i = 0; i < prometheus->remote_write_count; i++) {
+        const struct remote_write_config *endpoint = &prometheus->remote_write[i];
+        lint_enter_section(&linter, "remote_write");
+        buf_printf(&linter.field, "[%zu]", i);
+        check_relabel_rules(&linter, endpoint->relabel, endpoint->relabel_count, /*include_line=*/0,
+                            STR("write_relabel_configs"), &arena);
+        arena_reset(&arena);
     }
     buf_deinit(&linter.field);
     arena_deinit(&arena);
@@ -244,4 +351,5 @@ void config_check_files(const struct config *config, const struct config_check_o
     follow_files(config, config->templates, CONFIG_REFERENCE_TEMPLATES, options);
     follow_files(config, config->prometheus.rule_files, CONFIG_REFERENCE_RULES, options);
     check_targets(config, options);
+    config_check_relabeling(config, options->report, options->arg);
 }

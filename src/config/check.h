@@ -32,6 +32,10 @@ struct config_check_options {
 /* Reports the findings of the configuration, and of its template files, rule files and targets. */
 void config_check_files(const struct config *config, const struct config_check_options *options);
 
+/* Reports the relabeling rules that keep or drop series by a value of `le` or `quantile` in the
+ * spelling of Prometheus 2. config_check_files() includes these findings. */
+void config_check_relabeling(const struct config *config, config_finding_fn *report, void *arg);
+
 /* Reports the findings of a rule file whose text the caller has read, with the default settings of
  * `global`. */
 void config_check_rule_file(struct str path, struct str text,

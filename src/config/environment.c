@@ -11,6 +11,8 @@
  * The name "$" always has the value "$", which makes "$$" the escape for a dollar sign. */
 #include "config/environment.h"
 
+#include "base/compiler.h"
+
 #define NAME_MAX_BYTES 256 /* A name of this length or more counts as unset. */
 #define ONE_BYTE_NAMES STR("0123456789!#$*-?@")
 
@@ -28,9 +30,11 @@ static void append_value(struct str name, struct str (*environment)(const char *
         text[name.n] = '\0';
         value = environment(text);
     }
-    struct notice_field field = { "name", name };
+    const struct notice_field fields[] = { { "name", name },
+                                           { "hint", STR("write $$ for a dollar sign") } };
     if (value.n == 0)
-        notice_add(notices, NOTICE_WARNING, /*line=*/0, &field, 1, "Empty environment variable");
+        notice_add(notices, NOTICE_WARNING, /*line=*/0, fields, ARRAY_LEN(fields),
+                   "Empty environment variable");
     buf_str(out, value);
 }
 

@@ -25,6 +25,7 @@ static const char *const names[FINDING_KINDS] = {
     [FINDING_INHIBITS_EVERYTHING] = "inhibits-everything",
     [FINDING_DUPLICATE_RULE] = "duplicate-rule",
     [FINDING_FAILING_RULE_TEMPLATE] = "failing-rule-template",
+    [FINDING_NEEDS_PROMETHEUS_2] = "needs-prometheus-2",
     [FINDING_IGNORED_SETTING] = "ignored-setting",
     [FINDING_QUESTIONABLE_SETTING] = "questionable-setting",
     [FINDING_NOT_CHECKED] = "not-checked",

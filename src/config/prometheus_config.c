@@ -4,6 +4,7 @@
 #include "base/glob.h"
 #include "base/log.h"
 #include "base/map.h"
+#include "base/yaml/position.h"
 #include "config/config.h"
 #include "model/config_types.h"
 #include "model/sizes.h"
@@ -339,7 +340,15 @@ static void finish_global(const struct prometheus_config_context *context)
     global->scrape.failure_log_file = http_join_dir(arena, base, global->scrape.failure_log_file);
 
     config_cursor_global(context->cursor, "external_labels");
-    global_config_expand_labels(global, context->environment, arena, context->binding->notices);
+    struct notices *notices = context->binding->notices;
+    const size_t first = notices ? notices->n : 0;
+    global_config_expand_labels(global, context->environment, arena, notices);
+
+    /* The expansion knows only the values, so its warnings get their line here. */
+    const struct config_source *source = context->cursor->current;
+    const struct yaml_node *section = source ? yaml_get(source->doc.root, STR("global")) : NULL;
+    for (size_t i = first; section && notices && i < notices->n; i++)
+        notices->v[i].line = yaml_line_of_key(section, STR("external_labels"));
 }
 
 void prometheus_config_finish(struct prometheus_config *config,

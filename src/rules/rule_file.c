@@ -8,6 +8,7 @@
 #include "base/utf8.h"
 #include "base/yaml/position.h"
 #include "model/config_types.h"
+#include "promql/migration.h"
 #include "template/template.h"
 
 /* ---- Field tables ---- */
@@ -114,6 +115,7 @@ struct check {
     /* The cost of compiling regular expressions. It is limited per rule in a file, and for the
      * whole group if a client posted it. */
     size_t effort;
+    uint64_t migration_steps; /* The cost of searching for warnings, which is limited likewise. */
 };
 
 static const struct yaml_node *item_at(const struct yaml_node *list, ptrdiff_t index)
@@ -141,22 +143,34 @@ static uint32_t entry_line(const struct check *check, const char *key, struct st
     return entries ? yaml_line_of_key(entries, name) : 0;
 }
 
+/* Appends the path of a key of the current rule or group, such as "groups[0].rules[1].expr". */
+static void write_path(struct buf *out, const struct check *check, const char *key)
+{
+    if (!check->options->is_group)
+        buf_printf(out, "groups[%td].", check->group - check->file->groups);
+    if (check->rule)
+        buf_printf(out, "rules[%td].", check->rule - check->group->rules);
+    buf_c(out, key);
+}
+
+/* Begins a message with the name of the current rule, if it has one. */
+static void write_rule_name(struct buf *out, const struct check *check)
+{
+    if (!check->rule)
+        return;
+    const struct str name = check->rule->alert.s.n ? check->rule->alert.s : check->rule->record.s;
+    if (name.n)
+        buf_printf(out, "rule %s: ", bind_quote(name).text);
+}
+
 /* Records an error for a key of the current rule or group. If line is 0, it uses that of the key's
  * value, or their first line if the key is absent. */
 static void PRINTF_LIKE(4, 5)
     add_error(struct check *check, uint32_t line, const char *key, const char *fmt, ...)
 {
     struct buf path = { 0 }, text = { 0 };
-    if (!check->options->is_group)
-        buf_printf(&path, "groups[%td].", check->group - check->file->groups);
-    if (check->rule) {
-        const struct str name =
-            check->rule->alert.s.n ? check->rule->alert.s : check->rule->record.s;
-        buf_printf(&path, "rules[%td].", check->rule - check->group->rules);
-        if (name.n)
-            buf_printf(&text, "rule %s: ", bind_quote(name).text);
-    }
-    buf_c(&path, key);
+    write_path(&path, check, key);
+    write_rule_name(&text, check);
 
     va_list ap;
     va_start(ap, fmt);
@@ -193,6 +207,26 @@ static void check_labels(struct check *check, const struct str_map *labels)
     }
 }
 
+static void add_warnings(struct check *check, const struct promql_expr *parsed)
+{
+    struct rule_file *file = check->file;
+    const struct str_list messages =
+        promql_migration_warnings(parsed, &check->migration_steps, &file->arena);
+    for (size_t i = 0; i < messages.n; i++) {
+        struct buf path = { 0 }, text = { 0 };
+        write_path(&path, check, "expr");
+        write_rule_name(&text, check);
+        buf_str(&text, messages.v[i]);
+        ARENA_RESERVE(&file->arena, file->warnings, file->warnings_capacity,
+                      file->warnings_count + 1);
+        file->warnings[file->warnings_count++] = (struct rule_file_warning){
+            .line = check->rule->expr.line,
+            .field = arena_str_take(&file->arena, &path),
+            .message = arena_str_take(&file->arena, &text),
+        };
+    }
+}
+
 static void check_expression(struct check *check)
 {
     const struct rule_text *expr = &check->rule->expr;
@@ -205,14 +239,18 @@ static void check_expression(struct check *check)
     }
 
     /* The limit on regular expressions applies per rule in a file, but to all of a posted group. */
-    if (!check->options->is_group)
+    if (!check->options->is_group) {
         check->effort = 0;
+        check->migration_steps = 0;
+    }
     if (check->effort > REGEX_EFFORT_MAX) /* An earlier rule has already reported the error. */
         return;
 
     struct promql_expr *parsed =
         promql_parse_within(expr->s, check->options->features, &check->effort, &err);
-    if (!parsed)
+    if (parsed)
+        add_warnings(check, parsed);
+    else
         add_error(check, expr->line, "expr", "could not parse expression: %s", err.text);
     promql_expr_free(parsed);
 }

@@ -42,11 +42,18 @@ struct rule_file_group {
     size_t rules_count;
     bool is_null;
 };
+/* A valid expression whose result changed with Prometheus 3; see promql/migration.h. */
+struct rule_file_warning {
+    uint32_t line;
+    struct str field, message;
+};
 struct rule_file {
     struct rule_file_group *groups;
     size_t groups_count;
     const struct bind_error *errors;
     size_t errors_count;
+    struct rule_file_warning *warnings;
+    size_t warnings_count, warnings_capacity;
     struct arena arena;
     struct yaml_doc doc;
 };

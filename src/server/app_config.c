@@ -6,6 +6,7 @@
 #include "server/app_int.h"
 
 #include "base/log.h"
+#include "config/check.h"
 #include "config/extensions.h"
 #include "config/lint.h"
 #include "io/os/clock_io.h"
@@ -177,6 +178,7 @@ bool app_load(const struct app *app, struct fs *fs, enum config_scope component,
                                                   .environment = env_get };
     config_lint(*config, fs_posix(), warn_of_finding, NULL);
     config_review(*config, &review, warn_of_finding, NULL);
+    config_check_relabeling(*config, warn_of_finding, NULL);
     return true;
 }
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cluster_lib import AM, Cluster, Node
-from harness import ROOT, TOCSIN, TOCSINCTL, call, require_program, run, scratch, wait_for
+from harness import ROOT, TOCSIN, TOCSINCTL, Server, call, require_program, run, scratch, wait_for
 
 CONFIG = """\
 route: {receiver: pager}
@@ -63,6 +63,58 @@ def test_client_and_server_fail_with_the_same_finding(tmp_path, template, expres
     assert code == 1 and finding in errors and "template.Data" not in errors
     assert run([TOCSINCTL, "check-config", "tocsin.yml"], cwd=tmp_path)[0] == 0
     assert run([TOCSINCTL, "check-config", "--lint", "tocsin.yml"], cwd=tmp_path)[0] == 1
+
+
+FOR_PROMETHEUS_2 = """\
+global:
+  external_labels: {price: US$cents}
+rule_files: [rules.yml]
+scrape_configs:
+- job_name: shop
+  metric_relabel_configs:
+  - {action: drop, source_labels: [__name__, le], regex: 'checkout_bucket;(0.5|2)'}
+  - {action: drop, source_labels: [code], regex: '200'}
+  - {source_labels: [le], target_label: le, regex: '([0-9]+)[.]0'}
+  - {action: drop, source_labels: [le], regex: '5'}
+remote_write:
+- url: http://127.0.0.1:1/
+  write_relabel_configs:
+  - {action: keep, source_labels: [quantile], regex: '|1'}
+"""
+
+
+def test_files_for_prometheus_2_get_warnings_with_replacements(tmp_path):
+    """The rule at line 10 is correct, because the one before it restores the old spelling."""
+    files = {"p.yml": FOR_PROMETHEUS_2, "rules.yml": RULES % 'a{le="1"}'}
+    code, findings = check(tmp_path, files, "p.yml")
+    assert code == 0 and sorted(findings) == [
+        "p.yml:14 needs-prometheus-2",
+        "p.yml:2 questionable-setting",
+        "p.yml:7 needs-prometheus-2",
+        "rules.yml:4 needs-prometheus-2",
+    ]
+
+    output = run([TOCSINCTL, "check", "p.yml"], cwd=tmp_path)[1]
+    assert "write $$" in output
+    files["p.yml"] = files["p.yml"].replace("$", "$$")
+    olds = "'checkout_bucket;(0.5|2)'", "'|1'"
+    for old, new in zip(olds, re.findall(r"; write ('.*')", output), strict=True):
+        files["p.yml"] = files["p.yml"].replace(old, new)
+    files["rules.yml"] = RULES % ("a{%s}" % re.search(r'; write (le=~".*")', output)[1])
+    assert check(tmp_path, files, "--strict", "p.yml") == (0, [])
+
+
+def test_server_logs_and_loads_rules_for_prometheus_2(tmp_path):
+    rules = tmp_path / "rules.yml"
+    rules.write_text(RULES % 'a{le="1"}')
+    server = Server(
+        FOR_PROMETHEUS_2.replace("rules.yml", str(rules)),
+        extra=[f"--storage.tsdb.path={scratch()}"],
+    )
+    wait_for("the rule", lambda: b'"name":"A"' in call(server.port, "GET", "/api/v1/rules").body)
+    lines = server.output().splitlines()
+    assert any(f"file={rules} line=4" in line and "1|1[.]0" in line for line in lines), lines
+    assert any("line=7" in line and "2[.]0" in line for line in lines), lines
 
 
 def test_warning_fails_only_a_strict_check_and_can_be_ignored(tmp_path):

@@ -43,6 +43,10 @@ static bool load_text(struct rules_loaded *loaded, struct str path, struct str t
     bool ok = rule_file_parse(&file, text, &file_options);
     if (file.doc.has_more_documents)
         log_warn(RULE_FILE_MULTIPLE_DOCUMENTS, LOG_STR("file", path));
+    for (size_t i = 0; i < file.warnings_count; i++)
+        log_warn("Found a rule that needs Prometheus 2", LOG_STR("file", path),
+                 LOG_INT("line", file.warnings[i].line), LOG_STR("field", file.warnings[i].field),
+                 LOG_STR("err", file.warnings[i].message));
 
     for (size_t i = 0; ok && i < file.groups_count; i++) {
         struct rule_group_spec spec =
