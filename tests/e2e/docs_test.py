@@ -18,7 +18,7 @@ import subprocess
 
 import pytest
 
-from docs_lib import FENCE, blocks, text_of
+from docs_lib import FENCE, blocks, find_block, text_of
 from harness import (
     BIN,
     ROOT,
@@ -96,13 +96,6 @@ def page_of(script):
     return os.path.join(ROOT, re.match(r"# Page: (\S+)", script)[1])
 
 
-def find_block(page, text):
-    """Returns the shortest block of commands or YAML that contains the text."""
-    found = [body for body in blocks(page, "sh") + blocks(page, "yaml") if text in body]
-    assert found, f"{page} has no block with {text!r}"
-    return min(found, key=len)
-
-
 def extract_blocks(script, directory):
     """Writes the blocks that a script uses to files, and returns the script with their paths."""
     directory.mkdir()
@@ -159,6 +152,11 @@ def test_every_block_of_commands_is_used_by_a_script():
         script = text_of(os.path.join(MANUAL, name))
         page = page_of(script)
         unused -= {(page, find_block(page, text)) for _, text in BLOCK_REFERENCE.findall(script)}
+
+    # These blocks need a booted system.
+    page = os.path.join(ROOT, "docs", "guides", "migrate-from-alertmanager.md")
+    booted = text_of(os.path.join(ROOT, "tests", "e2e", "systemd_test.py"))
+    unused -= {(page, find_block(page, text)) for text in re.findall(r'\.follow\("(.+?)"', booted)}
     assert not unused
 
 

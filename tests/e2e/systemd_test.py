@@ -15,7 +15,7 @@ import pytest
 
 from crash_lib import find_crashes
 from deploy_lib import package
-from docs_lib import blocks, text_of
+from docs_lib import blocks, find_block, text_of
 from harness import ROOT, Process, Sink, alert, call, require_program, run, silence, wait_for
 from net_lib import Network, enter
 from systems_lib import APART, CLEAN, System, each_system, fresh
@@ -30,15 +30,21 @@ CONFIG = """
 route: {{receiver: hook, group_by: [alertname], group_wait: 0s, group_interval: 1s}}
 receivers: [{{name: hook, webhook_configs: [{{url: "{url}", http_config: {http}}}]}}]
 """
+ESCALATING = """
+route: {{receiver: pager, group_by: [alertname], group_wait: 0s, group_interval: 1s}}
+receivers:
+- {{name: pager, webhook_configs: [{{url: "{url}"}}]}}
+- {{name: manager, webhook_configs: [{{url: "{url}"}}]}}
+"""
 SCRAPES = "global: {scrape_interval: 1s}\nscrape_configs: [{job_name: self, static_configs: [{targets: ['localhost:%d']}]}]\n"
 
 
 class Machine(System):
     """A booted system. Commands run in the namespaces of its init process."""
 
-    def __init__(self, root, group):
+    def __init__(self, root, group, address):
         super().__init__(root)
-        self.group, self.sink = group, Sink(host=NET + ".1")
+        self.group, self.address, self.sink = group, address, Sink(host=NET + ".1")
 
     def run(self, *argv):
         first = text_of(self.group + "/payload/init.scope/cgroup.procs").partition("\n")[0]
@@ -62,10 +68,14 @@ class Machine(System):
         assert line in text_of(PAGE) + text_of(MIGRATION_PAGE), f"the manual lacks {line}"
         return self.must("sh", "-ec", line)
 
+    def follow(self, text):
+        """Runs the block of the migration guide that contains the text, in root's home directory."""
+        return self.must("bash", "-ec", "cd\n" + find_block(MIGRATION_PAGE, text))
+
     def send_request(self, path, body=None, port=9093):
         def responded():
             status, _, response = call(
-                port, "POST" if body else "GET", path, body, host=NET + ".10"
+                port, "POST" if body else "GET", path, body, host=self.address
             )
             assert status == 200, (status, response[:200])
             return response or b"null"
@@ -132,16 +142,17 @@ def cgroup():
 
 
 @contextlib.contextmanager
-def booted(name):
-    """Boots a system with the package installed and none of its services started."""
+def booted_in(net, index, name):
+    """Boots a system in a namespace of the network, with the package installed and none of its
+    services started."""
     require_program("systemd-nspawn")
     system = fresh(name, "systemd", "procps", "tzdata", "prometheus", OLD).copy()
     system.must("systemctl", "disable", "prometheus", OLD)
     shutil.copy(package(), system.root + "/tocsin.deb")
-    with contextlib.closing(Network(NET, 1)) as net, cgroup() as group:
+    with cgroup() as group:
 
         def inside():
-            enter(net.spaces[0])
+            enter(net.spaces[index])
             System(group).write("/cgroup.procs", "0")
 
         nspawn = Process(
@@ -159,7 +170,7 @@ def booted(name):
             preexec=inside,
             env={"SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"},
         )
-        machine = Machine(system.root, group)
+        machine = Machine(system.root, group, f"{NET}.{10 + index}")
         try:
             wait_for(
                 "the boot",
@@ -174,6 +185,12 @@ def booted(name):
             raise AssertionError(f"{e}\n{machine.run('journalctl', '-n', '30')[1]}") from e
         finally:
             nspawn.kill()
+
+
+@contextlib.contextmanager
+def booted(name):
+    with contextlib.closing(Network(NET, 1)) as net, booted_in(net, 0, name) as machine:
+        yield machine
 
 
 @each_system
@@ -293,6 +310,98 @@ def test_replacing_the_alertmanager_service_can_be_reverted(name):
 
 
 @each_system
+def test_migration_guide_works_from_takeover_to_rollback(name):
+    """Two hosts follow the guide: takeover, gossip key, extensions, and the way back. In between, a
+    page escalates. No built-in alert fires, and the rollback check has no finding."""
+    with (
+        contextlib.closing(Network(NET, 2)) as net,
+        booted_in(net, 0, name) as am1,
+        booted_in(net, 1, name) as am2,
+    ):
+        hosts, sink = (am1, am2), am1.sink
+
+        def wait_for_cluster():
+            def is_complete(host):
+                cluster = host.send_request("/api/v2/status")["cluster"]
+                return cluster["status"] == "ready" and len(cluster["peers"]) == len(hosts)
+
+            wait_for("the cluster", lambda: all(map(is_complete, hosts)), deadline=120, every=0.5)
+
+        def restart_all():
+            for host in hosts:
+                host.follow("runuser")
+            wait_for_cluster()
+
+        def notified():
+            return [(body["receiver"], body["groupLabels"]["alertname"]) for body in sink.bodies()]
+
+        def page(alertname, *receivers):
+            for host in hosts:
+                host.send_request("/api/v2/alerts", [alert(alertname, ends=time.time() + 3600)])
+            expected = {(receiver, alertname) for receiver in receivers}
+            wait_for(f"{expected}", lambda: expected <= set(notified()), deadline=120)
+
+        def alert_names():
+            lists = [host.send_request("/api/v2/alerts") for host in hosts]
+            return {entry["labels"]["alertname"] for entries in lists for entry in entries}
+
+        for host in hosts:
+            host.write("/etc/prometheus/alertmanager.yml", ESCALATING.format(url=sink.url))
+            host.write("/etc/hosts", f"{am1.address} am1\n", mode="a")
+            peers = f"--cluster.peer={am1.address}:9094 --cluster.peer={am2.address}:9094"
+            host.write("/etc/default/" + OLD, f'ARGS="--cluster.listen-address=:9094 {peers}"\n')
+            host.must("systemctl", "start", OLD)
+        wait_for_cluster()
+        am1.silence("before")
+
+        for host in hosts:
+            host.follow("tocsin-takeover prometheus-alertmanager")
+            host.runs(OLD, "tocsin")
+            wait_for_cluster()
+
+        am1.follow("openssl rand")
+        shutil.copy(am1.root + "/root/gossip.keys", am2.root + "/root/")
+        for host in hosts:
+            host.follow("prometheus gossip.keys")
+
+        # The check keeps a key that the service cannot read from stopping it.
+        pid = am1.show(OLD, "MainPID")
+        am1.must("chgrp", "root", "/etc/prometheus/gossip.keys")
+        code, output = am1.run("bash", "-c", find_block(MIGRATION_PAGE, "runuser"))
+        assert code != 0 and "gossip.keys" in output and am1.show(OLD, "MainPID") == pid, output
+        am1.must("chgrp", "prometheus", "/etc/prometheus/gossip.keys")
+        restart_all()
+        assert "TOCSIN_CLUSTER_SECRET_KEY_FILE" in am2.must("journalctl", "-u", OLD)
+        members = am1.type("tocsinctl --url=http://am1:9093 cluster show")
+        assert am1.address in members and am2.address in members, members
+
+        extensions = find_block(MIGRATION_PAGE, "escalation:").replace("30m", "5s")
+        for host in hosts:
+            host.write("/root/extensions.yml", extensions)
+            host.follow("prometheus extensions.yml")
+            host.follow("runuser")
+            wait_for_cluster()
+        assert "escalation" in am1.type("tocsinctl --url=http://am1:9093 config show")
+        page("Escalated", "pager", "manager")
+        am2.silence("meanwhile")
+        assert alert_names() == {"Escalated"}
+
+        for host in hosts:
+            host.follow("sed -i")
+        restart_all()
+        assert alert_names() == {"Escalated"}
+        for host in hosts:
+            output = host.follow("tocsin-takeover --back")
+            assert "warning:" not in output, output
+            host.runs(OLD, OLD)
+            wait_for_cluster()
+
+        page("Afterwards", "pager")
+        assert am1.silences() == am2.silences() == ["before", "meanwhile"]
+        assert {alertname for _, alertname in notified()} == {"Escalated", "Afterwards"}
+
+
+@each_system
 def test_prometheus_service_is_replaced_until_package_is_removed(name):
     with booted(name) as m:
 
@@ -307,10 +416,14 @@ def test_prometheus_service_is_replaced_until_package_is_removed(name):
             return m.query(f"timestamp(up)&time={moment}", 9090)[0]["value"][1] == moment
 
         m.must("tocsin", "--config.check", "--config.file=/etc/prometheus/prometheus.yml")
-        m.write("/etc/prometheus/prometheus.yml", SCRAPES % 9090)
+        m.write("/etc/prometheus/prometheus.yml", SCRAPES % 9090 + "rule_files: [old.yml]\n")
+        m.write(
+            "/etc/prometheus/old.yml",
+            "groups: [{name: g, rules: [{record: r, expr: 'a{le=\"1\"}'}]}]\n",
+        )
         m.must("systemctl", "start", "prometheus")
         before = scraped()
-        m.type("tocsin-takeover prometheus")
+        assert "[needs-prometheus-2]" in m.type("tocsin-takeover prometheus")
         m.runs("prometheus", "tocsin")
         in_between = scraped()
         assert has(before)
