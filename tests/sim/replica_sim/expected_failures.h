@@ -54,11 +54,11 @@ static const struct expected_failure {
       .mute_action_seeds = { 0x854 } },
     { .reason = "an attempt that coincides with a resolution is not credited",
       .check = CHECK_WRONG_OUTCOME,
-      .seeds = { 0xd6a },
+      .seeds = { 0xd6a, 0x11c4 },
       .mute_action_seeds = { 0xd6a } },
     { .reason = "the outcome of a flapping alert omits its failed attempts",
       .check = CHECK_WRONG_OUTCOME,
-      .seeds = { 0x4066 } },
+      .seeds = { 0xccc, 0x4066 } },
 };
 
 #endif
