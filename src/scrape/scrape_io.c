@@ -9,15 +9,12 @@
  * - L3: Responses are decompressed and parsed in slices, and the event loop runs between them. A
  *   decompression bomb or a million lines therefore does not delay other scrapes. Several responses
  *   can be in progress, each with its own scrape appender.
- * - L4: A target with an IP address and no TLS, credentials or proxy is scraped over its own
- *   keep-alive connection (keepalive_client.h). Others use the full HTTP client. If the keep-alive
- *   client cannot connect, the full client takes over until it gets a response.
- * - L5: A response gets a buffer only when its first bytes arrive. Buffers are reused between
+ * - L4: A response gets a buffer only when its first bytes arrive. Buffers are reused between
  *   targets.
- * - L6: When file descriptors are scarce, a target whose last scrape got a response may use the
+ * - L5: When file descriptors are scarce, a target whose last scrape got a response may use the
  *   largest share of the limit, and a failed target the smallest. The share grows with every denied
  *   attempt, so that hanging targets cannot exclude others indefinitely.
- * - L7: A target's memory reservation is updated after each piece of the response and
+ * - L6: A target's memory reservation is updated after each piece of the response and
  *   each slice. If it is refused, the scrape fails, and the target's cache is cleared. */
 #include "scrape/scrape_io.h"
 
@@ -29,9 +26,7 @@
 #include "base/utf8.h"
 #include "base/wire/decompress.h"
 #include "io/http_client/http_client.h"
-#include "io/http_client/keepalive_client.h"
 #include "io/os/clock_io.h"
-#include "io/os/fd_limit.h"
 #include "io/os/thread.h"
 #include "model/duration.h"
 #include "model/sample.h"
@@ -110,22 +105,20 @@ struct scrape_request {
     struct http_header headers[4];
     char timeout_text[24]; /* The value of the timeout header. */
     struct http_client *client;
-    struct keepalive_client *keepalive; /* NULL if the target needs the full HTTP client. */
-    bool unreachable;                   /* The keep-alive client recently failed to connect. */
-    unsigned files_share;               /* L6 */
-    size_t body_max; /* Receiving and decompressing stop at this number of bytes. */
+    unsigned files_share; /* L5 */
+    size_t body_max;      /* Receiving and decompressing stop at this number of bytes. */
 };
 
 /* The current or last scrape of a target. */
 struct scrape_run {
     wall_ms timestamp; /* The timestamp of the samples, or 0 before the first scrape. */
     struct wire_time started_wall;
-    mono_ms due, started_at;
+    mono_ms due;
     struct stopwatch watch;
     struct response_state *response;       /* NULL until body bytes arrive. */
     bool too_long;                         /* The body exceeds body_max. */
     bool over_budget;                      /* The reservation could not grow. */
-    struct memory_reservation reservation; /* L7 */
+    struct memory_reservation reservation; /* L6 */
     struct appender *appender;             /* The open batch, or NULL. */
     struct err err;                        /* The reason if the scrape failed. */
     int64_t body_bytes;                    /* The value of scrape_body_size_bytes. */
@@ -254,7 +247,7 @@ static void expect_size(struct buf *buffer, size_t previous_bytes)
         buf_expect(buffer, previous_bytes + previous_bytes / 8);
 }
 
-/* ---- Memory (L7) ---- */
+/* ---- Memory (L6) ---- */
 
 static size_t scrape_bytes_max(const struct scrape *scrape)
 {
@@ -565,14 +558,6 @@ static void parse_next_slice(void *arg)
     }
 }
 
-/* The result of a request, from either HTTP client. */
-struct fetch_result {
-    int status; /* 0 if the response headers are incomplete. */
-    struct str status_text, type, encoding;
-    const struct err *err; /* Has no error code if the body is complete. */
-    struct str cause;      /* The text of err without the method and URL. */
-};
-
 /* Returns the job's body size limit, or 0 if it has none. A job disables the global limit with a
  * negative size. */
 static size_t body_limit(const struct scrape_config *config)
@@ -599,21 +584,22 @@ static bool gzip_error(struct scrape *scrape, struct str body, const struct err 
 }
 
 /* Returns true for a complete response with status 200. Otherwise sets the error. */
-static bool check_response(struct scrape *scrape, const struct fetch_result *result)
+static bool check_response(struct scrape *scrape, const struct http_result *result)
 {
-    if (result->status == 0) {
-        scrape->run.err = *result->err;
+    const int status = result->err.code ? result->head_status : result->status;
+    if (status == 0) {
+        scrape->run.err = result->err;
         return false;
     }
-    if (result->status != 200)
+    if (status != 200)
         return err_set(&scrape->run.err, ERR_IO, "server returned HTTP status %.*s",
                        STR_ARG(result->status_text));
     if (scrape->run.too_long)
         return fail_body_size_limit(scrape);
     if (scrape->run.over_budget)
         return fail_budget(scrape);
-    if (result->err->code)
-        return err_set(&scrape->run.err, result->err->code, "%.*s", STR_ARG(result->cause));
+    if (result->err.code)
+        return err_set(&scrape->run.err, result->err.code, "%.*s", STR_ARG(result->cause));
     return true;
 }
 
@@ -693,17 +679,22 @@ static void decompress_next_slice(void *arg)
 }
 
 /* Continues a scrape whose request has ended: it fails, or decompresses and parses the body. */
-static void on_fetch_done(struct scrape *scrape, const struct fetch_result *result)
+static void on_fetch_done(void *arg, const struct http_result *result)
 {
-    bool gzip = str_eq(result->encoding, STR("gzip"));
+    struct scrape *scrape = arg;
+    const struct str type =
+        http_header_get(result->headers, result->headers_count, STR("Content-Type"));
+    const struct str encoding =
+        http_header_get(result->headers, result->headers_count, STR("Content-Encoding"));
+    const bool gzip = str_eq(encoding, STR("gzip"));
     ASSERT(scrape->stage == FETCHING && !scrape->run.appender);
     scrape->stage = READING;
     scrape->run.appender = open_batch(scrape);
 
-    /* Set the share of the descriptor limit for the next request (L6): the largest after a
+    /* Set the share of the descriptor limit for the next request (L5): the largest after a
      * response, the smallest after a failure, and one step more after a denial (ERR_LIMIT). */
-    if (result->err->code != ERR_LIMIT)
-        scrape->request.files_share = result->err->code ? FILES_SHARE_KEPT : FILES_SHARE_MAX;
+    if (result->err.code != ERR_LIMIT)
+        scrape->request.files_share = result->err.code ? FILES_SHARE_KEPT : FILES_SHARE_MAX;
     else if (scrape->request.files_share < FILES_SHARE_UNPROVEN)
         scrape->request.files_share++;
 
@@ -715,35 +706,18 @@ static void on_fetch_done(struct scrape *scrape, const struct fetch_result *resu
     if (!scrape->run.response) /* The body is empty. */
         scrape->run.response = response_state_acquire(scrape->shard);
     struct response_state *response = scrape->run.response;
-    if (!gzip && !str_eq(result->encoding, STR("zstd"))) {
-        begin_reading(scrape, buf_view(&response->body), result->type);
+    if (!gzip && !str_eq(encoding, STR("zstd"))) {
+        begin_reading(scrape, buf_view(&response->body), type);
         return;
     }
 
     buf_reset(&response->content_type);
-    buf_str(&response->content_type, result->type);
+    buf_str(&response->content_type, type);
     response->compression = gzip ? DECOMPRESS_GZIP : DECOMPRESS_ZSTD;
     expect_size(&response->plain, scrape->previous_plain_bytes);
     decompressor_begin(response->decompressor, response->compression, buf_view(&response->body),
                        scrape->request.body_max);
     decompress_next_slice(scrape);
-}
-
-static void client_done(void *arg, const struct http_result *response)
-{
-    struct scrape *scrape = arg;
-    const struct fetch_result result = {
-        .status = response->err.code ? response->head_status : response->status,
-        .status_text = response->status_text,
-        .type = http_header_get(response->headers, response->headers_count, STR("Content-Type")),
-        .encoding =
-            http_header_get(response->headers, response->headers_count, STR("Content-Encoding")),
-        .err = &response->err,
-        .cause = response->cause
-    };
-    /* Any response lets the next scrape use the keep-alive client again (L4). */
-    scrape->request.unreachable = scrape->request.unreachable && result.status == 0;
-    on_fetch_done(scrape, &result);
 }
 
 /* Buffers a piece of the body. Returns false, which aborts the request, if a limit is
@@ -805,9 +779,7 @@ static struct str unix_socket_of(const struct target *target)
     return labels_get(target->labels, STR("__unix_socket__"));
 }
 
-/* Sends the request with the full HTTP client. redirected_to is empty, unless the client
- * continues a redirect that the keep-alive client received. */
-static void fetch_with_client(struct scrape *scrape, struct str redirected_to, int redirect_status)
+static void send_request(struct scrape *scrape)
 {
     scrape->request.call = (struct http_call){
         .method = STR("GET"),
@@ -816,81 +788,16 @@ static void fetch_with_client(struct scrape *scrape, struct str redirected_to, i
         .headers = scrape->request.headers,
         .headers_count = ARRAY_LEN(scrape->request.headers),
         .config = &scrape->job->config->http,
-        .redirected_to = redirected_to,
-        .redirect_status = redirect_status,
+        .owner = scrape->target->hash | 1, /* The probes of one exporter do not share a queue. */
         .on_body_chunk = on_body_chunk,
-        .started = redirected_to.n ? NULL : on_request_started,
-        .done = client_done,
+        .started = on_request_started,
+        .done = on_fetch_done,
         .arg = scrape,
         .files_share = scrape->request.files_share,
-        .timeout_ms = scrape->target->timeout_ms - (clock_mono().ms - scrape->run.started_at.ms),
+        .timeout_ms = max_i64(scrape->target->timeout_ms, 1), /* 0 would mean no timeout. */
     };
-    /* The time has run out, but 0 would mean no timeout. */
-    if (scrape->request.call.timeout_ms <= 0)
-        scrape->request.call.timeout_ms = 1;
     http_client_send(scrape->request.client, &scrape->request.call);
 }
-
-static void fetch_with_keepalive(struct scrape *scrape)
-{
-    struct buf *request = &scrape->shard->scratch;
-    keepalive_client_write_headers(request, STR("GET"), scrape->target->url,
-                                   scrape->request.headers, ARRAY_LEN(scrape->request.headers));
-    keepalive_client_send(scrape->request.keepalive, buf_view(request),
-                          scrape->target->timeout_ms -
-                              (clock_mono().ms - scrape->run.started_at.ms));
-}
-
-/* Prefixes an error with the method and URL, as Go does for failures before the response. */
-static void add_request_context(const struct scrape *scrape, struct err *err)
-{
-    err_wrap(err, "Get %s", go_quoted(scrape->target->url).text);
-}
-
-/* Handles the end of a keep-alive request. The request is repeated if its connection was
- * stale, and passes to the full HTTP client after a connection failure or a redirect (L4). */
-static void keepalive_done(void *arg, enum keepalive_result outcome,
-                           const struct http_response_parser *response, const struct err *why)
-{
-    struct scrape *scrape = arg;
-    struct err err = outcome != KEEPALIVE_OK ? *why : (struct err){ 0 };
-    struct fetch_result result = { .status = response->status,
-                                   .err = &err,
-                                   .cause = err_text(why) };
-
-    if (outcome == KEEPALIVE_STALE) {
-        fetch_with_keepalive(scrape);
-        return;
-    }
-    if (outcome == KEEPALIVE_UNREACHABLE) {
-        scrape->request.unreachable = true;
-        fetch_with_client(scrape, /*redirected_to=*/STR_EMPTY, /*redirect_status=*/0);
-        return;
-    }
-
-    if (response->status) {
-        struct str location = http_parser_header(response, STR("Location"));
-        bool is_redirect = response->status == 301 || response->status == 302 ||
-                           response->status == 303 || response->status == 307 ||
-                           response->status == 308;
-        if (is_redirect && location.n && scrape->job->config->http.follow_redirects) {
-            if (scrape->run.response)
-                response_state_release(scrape->shard, scrape->run.response);
-            scrape->run.response = NULL;
-            fetch_with_client(scrape, location, response->status);
-            return;
-        }
-        result.status_text = http_parser_status_text(buf_view(&response->headers));
-        result.type = http_parser_header(response, STR("Content-Type"));
-        result.encoding = http_parser_header(response, STR("Content-Encoding"));
-    } else {
-        add_request_context(scrape, &err);
-    }
-    on_fetch_done(scrape, &result);
-}
-
-static const struct keepalive_client_events keepalive_events = { .on_body_chunk = on_body_chunk,
-                                                                 .done = keepalive_done };
 
 /* Starts a scrape that is due. */
 static void begin_scrape(void *arg)
@@ -903,9 +810,8 @@ static void begin_scrape(void *arg)
 
     observe_interval(scrape, now);
     scrape->run.due = scrape->schedule.due;
-    scrape->run.started_at = clock_mono();
     scrape->run.timestamp =
-        schedule_start_scrape(&scrape->schedule, scrape->run.started_at, wire_time_to_ms(now),
+        schedule_start_scrape(&scrape->schedule, clock_mono(), wire_time_to_ms(now),
                               scrape->shard->scraper->options.tolerance_ms);
     scrape->run.started_wall = now;
     scrape->run.watch = stopwatch_start();
@@ -925,15 +831,7 @@ static void begin_scrape(void *arg)
     }
 
     scrape->stage = FETCHING;
-    /* A new keep-alive connection keeps its descriptor, so it is opened only if enough are free. */
-    if (scrape->request.keepalive && !scrape->request.unreachable &&
-        (keepalive_client_is_open(scrape->request.keepalive) ||
-         fd_limit_has_room(1, FILES_SHARE_KEPT))) {
-        on_request_started(scrape);
-        fetch_with_keepalive(scrape);
-    } else {
-        fetch_with_client(scrape, /*redirected_to=*/STR_EMPTY, /*redirect_status=*/0);
-    }
+    send_request(scrape);
 }
 
 /* ---- Starting and stopping targets ---- */
@@ -986,21 +884,9 @@ static void set_job(struct scrape *scrape, struct scrape_job *job)
                                                        { scrape->request.timeout_text, text.n } };
     buf_deinit(&seconds);
 
-    size_t limit = body_limit(config);
-    struct addr address;
-    bool use_keepalive = unix_socket_of(target).n == 0 &&
-                         keepalive_client_supports(target->url, &config->http) &&
-                         addr_parse(&address, keepalive_client_host(target->url));
-    if (use_keepalive && !scrape->request.keepalive)
-        scrape->request.keepalive =
-            keepalive_client_new(scrape->shard->loop, &address, &keepalive_events, scrape);
-    if (!use_keepalive) {
-        keepalive_client_free(scrape->request.keepalive);
-        scrape->request.keepalive = NULL;
-    }
-
     /* A compressed body can be slightly larger than the uncompressed one. A job without a limit
      * fails when it exceeds the memory budget, which is checked after each piece. */
+    const size_t limit = body_limit(config);
     scrape->request.body_max = limit ? limit + limit / 64 + 1024 : 2 * scrape_bytes_max(scrape);
 }
 
@@ -1061,7 +947,6 @@ static void scrape_free(struct scrape *scrape)
     loop_timer_stop(shard->loop, &scrape->timer);
     schedule_end(&scrape->schedule);
     http_client_cancel(scrape->request.client, &scrape->request.call);
-    keepalive_client_free(scrape->request.keepalive);
     if (scrape->run.appender)
         append_rollback(scrape->run.appender);
     if (scrape->run.response)

@@ -144,7 +144,7 @@ def test_remote_write_caches_aws_role_and_signs_every_request():
     assert signer(requested) == ("OWN", "r", "sts")
     assert form(requested)["RoleArn"] == ROLE["role_arn"]
 
-    # Cover the general and keep-alive clients.
+    # Retries are signed too.
     for response in (503, {}, b""), (503, {}, b""), TAKEN:
         request = endpoint.next(response)
         assert signer(request) == ("ROLE", "r", "aps")

@@ -228,9 +228,9 @@ def test_remote_write_shard_count_is_capped_to_fit_progress_file():
     assert metric(sender.port, "prometheus_remote_storage_shards") == 10000
 
 
-def test_remote_write_is_the_same_with_and_without_keep_alive():
-    """Each kind of response follows three accepted requests, after which requests use the
-    keep-alive client (post_io.c, PO3). The endpoint serves one connection at a time.
+def test_remote_write_handles_each_response_on_a_reused_connection():
+    """Each kind of response follows three accepted requests. The endpoint serves one connection at
+    a time.
     """
     script, requested, taken = [], [], []
 
@@ -240,7 +240,7 @@ def test_remote_write_is_the_same_with_and_without_keep_alive():
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"]))
             response = script.pop(0) if script else "204 No Content"
-            requested.append((self.client_address, self.path, frozenset(self.headers.items())))
+            requested.append((self.client_address, self.path))
             self.close_connection = "close" in response
             if response != "close":
                 rest = (
@@ -276,41 +276,23 @@ def test_remote_write_is_the_same_with_and_without_keep_alive():
         "200 Stalls",
     ]
     for n, response in enumerate(x for fault in faults for x in ["204 No Content"] * 3 + [fault]):
-        # The general client repeats the request before it follows the redirect.
-        script[:] = [response] * (2 if response[0] == "3" else 1)
+        script[:] = [response]
         write(sender.port, [({"__name__": f"m{n}"}, [(int(time.time() * 1000), 1)])])
         wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, deadline=30, every=0.005)
-    script[:] = ["200 Stalls"]  # It also stalls the general client.
+    script[:] = ["200 Stalls"]  # The same happens on a new connection.
     for n in range(len(taken), len(taken) + 2):
         write(sender.port, [({"__name__": f"m{n}"}, [(int(time.time() * 1000), 1)])])
         wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, deadline=30, every=0.005)
     assert len(set(taken)) == len(taken) == 4 * len(faults) + 2
 
-    # The second request opens the keep-alive connection, and the next two reuse it.
-    assert requested[0][0] != requested[1][0] == requested[2][0] == requested[3][0]
-    assert [path for _, path, _ in requested if path != "/push?a=b"] == ["/other"]
-
-    # Both clients send the same headers.
-    assert (
-        len(
-            {
-                frozenset(
-                    h for h in headers if h[0] not in ("Content-Length", "Retry-Attempt", "Referer")
-                )
-                for _, _, headers in requested
-            }
-        )
-        == 1
-    ), requested
+    assert len({address for address, _ in requested[:4]}) == 1
+    assert [path for _, path in requested if path != "/push?a=b"] == ["/other"]
     assert metric(sender.port, "prometheus_remote_storage_samples_failed_total") == 1
     assert metric(sender.port, "prometheus_remote_storage_samples_retried_total") == 2
 
 
-@pytest.mark.parametrize("client", [{}, {"basic_auth": {"username": "u"}}], ids=["plain", "auth"])
-def test_reload_connects_remote_write_and_read_again(client):
-    """Prometheus 3.14 does so even for unchanged entries, and thus follows a name that has moved.
-    Requests with credentials use the general HTTP client, and others the keep-alive client.
-    """
+def test_reload_connects_remote_write_and_read_again():
+    """Prometheus 3.14 does so even for unchanged entries, and thus follows a moved name."""
     connections = {"/write": [], "/read": []}
 
     class Endpoint(HttpHandler):
@@ -323,10 +305,8 @@ def test_reload_connects_remote_write_and_read_again(client):
 
     url = HttpServer(Endpoint).url
     config = {
-        "remote_write": [
-            {"url": url + "/write", "queue_config": {"batch_send_deadline": "10ms"}, **client}
-        ],
-        "remote_read": [{"url": url + "/read", "read_recent": True, **client}],
+        "remote_write": [{"url": url + "/write", "queue_config": {"batch_send_deadline": "10ms"}}],
+        "remote_read": [{"url": url + "/read", "read_recent": True}],
     }
     sender = Store(TOCSIN, scratch(), json.dumps(config), extra=["--web.enable-lifecycle"])
     for n in range(6):
@@ -337,7 +317,7 @@ def test_reload_connects_remote_write_and_read_again(client):
         sender.get("/api/v1/query", query=f"m{n}")
 
     for used in connections.values():
-        assert used[1] == used[2] and used[4] == used[5]
+        assert len(set(used[:3])) == len(set(used[3:])) == 1
         assert not set(used[:3]) & set(used[3:])
 
 

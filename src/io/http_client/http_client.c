@@ -686,9 +686,6 @@ static void deliver_result(struct http_call_state *state)
         ARENA_RESERVE(&state->arena, result.credentials, capacity, result.credentials_count + 1);
         result.credentials[result.credentials_count++] = str_c(secret->data);
     }
-    if (call->reached)
-        *call->reached = result.arrived && state->request.redirects == 0 ? state->connection.remote
-                                                                         : (struct addr){ 0 };
 
     if (state->stage == CALL_RUNNING) {
         /* Even after a success, CALL_FAILED tells state_free() that the call holds no slot. */
@@ -787,12 +784,6 @@ void http_client_send(struct http_client *client, struct http_call *call)
         return;
     }
     state->request.first_url = state->request.url;
-
-    if (call->redirected_to.n &&
-        !redirect(state, call->redirect_status, call->redirected_to, &state->err)) {
-        fail_later(state);
-        return;
-    }
 
     state->credentials.files =
         http_client_read_files(client->loop, call->config, authorize_and_enqueue, state);

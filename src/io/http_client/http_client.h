@@ -121,11 +121,6 @@ struct http_call {
     int64_t response_grace_ms;
     size_t response_bytes_max; /* 0 means 64 KiB. */
 
-    /* If not empty, the keep-alive client has already requested url and received this Location. The
-     * call continues with that redirect. */
-    struct str redirected_to;
-    int redirect_status;
-
     /* If not 0, the call fails with ERR_LIMIT instead of opening a descriptor beyond this share. It
      * also keeps no connection beyond FILES_SHARE_KEPT. */
     unsigned files_share;
@@ -144,12 +139,7 @@ struct http_call {
 
     /* Avoids reusing a connection, because libcurl resends a request that fails on a reused one. */
     bool new_connection;
-    bool last_on_connection; /* Closes the connection after this call. */
-    bool fail_if_truncated;  /* Makes an oversized body fail with ERR_LIMIT. */
-
-    /* If not NULL, receives the address that responded. It is zeroed after a redirect or a failure.
-     */
-    struct addr *reached;
+    bool fail_if_truncated; /* Makes an oversized body fail with ERR_LIMIT. */
 
     /* If not NULL, the body is appended here instead of to the call's own buffer. */
     struct buf *body_into;

@@ -844,7 +844,7 @@ bool http_call_setup(struct http_call_state *state, struct err *err)
     if (state->request.retried || state->call->new_connection ||
         host_set_contains(&state->client->broken_hosts, state->host->hash))
         curl_easy_setopt(easy, CURLOPT_FRESH_CONNECT, 1L);
-    curl_easy_setopt(easy, CURLOPT_FORBID_REUSE, (long)state->call->last_on_connection);
+    curl_easy_setopt(easy, CURLOPT_FORBID_REUSE, 0L);
 
     set_method(state);
     const struct str written_host = http_url_hostname(&url), host = host_to_dial(state);

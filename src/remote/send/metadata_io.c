@@ -96,7 +96,6 @@ void metadata_start(struct queue_manager *manager)
 {
     manager->metadata.post = (struct post){ .loop = manager->sender->options.loop,
                                             .client = manager->sender->client,
-                                            .user_agent = manager->sender->options.user_agent,
                                             .auth = manager->auth,
                                             .on_failure = on_retryable_error,
                                             .before_retry = prepare_retry,

@@ -9,7 +9,6 @@
 
 #include "base/stopwatch.h"
 #include "io/http_client/http_client.h"
-#include "io/http_client/keepalive_client.h"
 #include "remote/remote_config.h"
 #include "remote/send/auth_io.h"
 
@@ -32,7 +31,6 @@ struct post {
     /* The caller sets the fields from here to `arg`. */
     struct loop *loop;
     struct http_client *client;
-    struct str user_agent; /* The same value that `client` sends. */
     struct remote_auth *auth;
     const struct remote_write_config *config;
     struct buf body;
@@ -55,26 +53,15 @@ struct post {
 
     struct arena arena; /* Holds the headers of the current attempt. */
     struct http_call call;
-
-    /* The address that the HTTP client reached in the last attempt. The port is 0 if there is none.
-     */
-    struct addr reached;
-    struct keepalive_client *keepalive; /* The keep-alive connection to that address, or NULL. */
-
-    /* The URL that is eligible for the keep-alive connection, and a buffer that holds first the
-     * request and then the response body. */
-    struct buf keepalive_url, keepalive_buf;
     struct loop_timer timer;
     struct credential_waiter wait;
     struct stopwatch watch;
     unsigned attempt;
     int64_t pause_ms;
     bool in_flight;
-    bool connected;  /* The last attempt got a response. */
-    bool redirected; /* The last response through the HTTP client involved a redirect. */
-    bool failing;    /* The last attempt failed, and a retry follows. */
-    bool waiting;    /* The request is waiting for credentials. */
-    bool reloaded;   /* The next attempt must not use the keep-alive connection. */
+    bool connected; /* The last attempt got a response. */
+    bool failing;   /* The last attempt failed, and a retry follows. */
+    bool waiting;   /* The request is waiting for credentials. */
 };
 
 /* Initializes the private fields, which must be zero. Call it once. */
@@ -84,8 +71,7 @@ void post_init(struct post *post);
  * function returns. */
 void post_start(struct post *post);
 
-/* Replaces the authentication state after a reload, and ends the use of the keep-alive connection.
- * Call it before the previous state is freed. */
+/* Replaces the authentication state after a reload. Call it before the previous state is freed. */
 void post_reload(struct post *post, struct remote_auth *auth);
 
 /* Cancels the request in flight, if any, without calling `done`. */

@@ -447,7 +447,6 @@ void shards_make(struct queue_manager *manager, size_t n, const struct progress 
 
         shard->post = (struct post){ .loop = manager->sender->options.loop,
                                      .client = manager->sender->client,
-                                     .user_agent = manager->sender->options.user_agent,
                                      .auth = manager->auth,
                                      .on_failure = on_retryable_error,
                                      .may_give_up = may_give_up,

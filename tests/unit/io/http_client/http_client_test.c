@@ -907,6 +907,56 @@ static void connection_is_reused_until_the_server_closes_it(void **state)
     }
 }
 
+/* The server may have dropped the connection as idle while the request was on its way. */
+static void request_is_repeated_if_a_reused_connection_closes_without_response(void **state)
+{
+    (void)state;
+    const struct str url = FORMAT("http://127.0.0.1:%u/", raw_server_listen());
+    struct call *first = START_GET(url);
+    const int reused = raw_server_accept();
+    expect_served_on(reused, first);
+
+    struct call *second = START_GET(url);
+    raw_server_respond(reused, "");
+    close(reused);
+
+    const int fresh = raw_server_accept();
+    expect_served_on(fresh, second);
+    close(fresh);
+}
+
+static void connection_close_header_prevents_reuse(void **state)
+{
+    (void)state;
+    const struct str url = FORMAT("http://127.0.0.1:%u/", raw_server_listen());
+    struct call *first = START_GET(url);
+    const int closing = raw_server_accept();
+    raw_server_respond(closing,
+                       "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+    assert_200_ok(await_call(first));
+
+    struct call *second = START_GET(url);
+    const int fresh = raw_server_accept();
+    expect_served_on(fresh, second);
+    close(fresh);
+    close(closing);
+}
+
+static void body_that_stalls_fails_at_the_timeout(void **state)
+{
+    (void)state;
+    struct call *call =
+        START_GET(FORMAT("http://127.0.0.1:%u/", raw_server_listen()), .timeout_ms = 500);
+    const int connection = raw_server_accept();
+    raw_server_respond(connection, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello");
+
+    await_call(call);
+
+    assert_true(call->timed_out);
+    assert_contains(call->error, "context deadline exceeded");
+    close(connection);
+}
+
 /* Some servers send 408 before they close an idle connection. The next call must open a new
  * connection and get its own response. */
 static void status_408_on_an_idle_connection_is_not_used_as_a_response(void **state)
@@ -984,6 +1034,9 @@ int main(void)
         TEST(hanging_owners_leave_a_connection_for_another_owner),
         TEST(many_hanging_hosts_do_not_starve_a_healthy_host),
         TEST(connection_is_reused_until_the_server_closes_it),
+        TEST(request_is_repeated_if_a_reused_connection_closes_without_response),
+        TEST(connection_close_header_prevents_reuse),
+        TEST(body_that_stalls_fails_at_the_timeout),
         TEST(status_408_on_an_idle_connection_is_not_used_as_a_response),
     };
     return cmocka_run_group_tests(tests, make_certificates, free_certificates);
