@@ -46,6 +46,10 @@ paths:
                         resolvedAt: {$ref: "#/components/schemas/Time"}
                         staleUntil: {$ref: "#/components/schemas/Time", description: Present while notifications leave the alert out because it is stale. Without a new report it ends at this time.}
                         ackId: {type: string}
+                        beganAt: {$ref: "#/components/schemas/Time", description: For a resolved member.}
+                        annotations: {$ref: "#/components/schemas/Labels", description: "For a resolved member, as in the response of /why."}
+                        generatorURL: {type: string}
+                        capturedAt: {$ref: "#/components/schemas/Time"}
                         alert: {$ref: "#/components/schemas/Alert", description: Absent if only the history has the alert.}
                   counts: {$ref: "#/components/schemas/Counts", description: Members by state. Fingerprints that were not found count as unknown.}
                   unacknowledged: {$ref: "#/components/schemas/Strings", description: Up to 5000 fingerprints in the client's scope for POST /acks. The order is that of members.}
@@ -1019,7 +1023,10 @@ components:
         similarName: {type: string, description: A current alert name that the filter may have meant.}
         summary: {type: string}
         labels: {$ref: "#/components/schemas/Labels"}
-        annotations: {$ref: "#/components/schemas/Labels", description: "For the alert's last incident, while the alert is stored."}
+        annotations: {$ref: "#/components/schemas/Labels", description: "For an incident that has ended, its recorded text. Otherwise those of the stored alert. Absent if neither exists."}
+        generatorURL: {type: string, description: From the same source as the annotations.}
+        capturedAt: {$ref: "#/components/schemas/Time", description: "When the alert had the recorded text: at its first notification, or else when it began."}
+        firings: {type: integer, description: How often the alert fired within the incident.}
         timeline:
           type: array
           description: What happened to the incident, oldest first. Consecutive failures or repeats at one integration share an entry.
@@ -1030,8 +1037,8 @@ components:
               at: {$ref: "#/components/schemas/Time"}
               event:
                 type: string
-                enum: [started, muted, failing, notified, escalated, repeated, duplicate, incomplete, acknowledged, ack removed,
-                       resolved, resolution, brief, missed, unknown, omitted]
+                enum: [started, fired again, muted, unmuted, failing, notified, escalated, repeated, duplicate, incomplete,
+                       acknowledged, ack removed, resolved, resolution, brief, missed, unknown, omitted]
               text: {type: string}
         steps:
           type: array

@@ -9,6 +9,7 @@
  *
  * A backup holds a copy of the alerting data, or links to the TSDB blocks, until its response ends.
  * Each component therefore limits the number of backups in progress. */
+#include "alert/history/texts.h"
 #include "api/prometheus/v1_int.h"
 #include "backup/stream.h"
 #include "base/log.h"
@@ -101,7 +102,7 @@ static void reverse(char *bytes, size_t n)
 
 /* Encodes the newest events that fit into a history file. The view yields the newest event first,
  * and the file starts with the oldest. Reversing each event and then the whole buffer changes the
- * order without a second copy. */
+ * order without a second copy. The texts follow if they fit too. */
 static void encode_history(struct history_view *view, struct buf *out)
 {
     struct arena arena;
@@ -120,6 +121,11 @@ static void encode_history(struct history_view *view, struct buf *out)
     }
 
     reverse(out->p, out->n);
+
+    const size_t events_bytes = out->n;
+    history_texts_export(history_view_texts(view), out);
+    if (out->n > HISTORY_BYTES_MAX)
+        buf_truncate(out, events_bytes);
     arena_deinit(&arena);
 }
 

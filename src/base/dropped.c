@@ -11,6 +11,7 @@ static const struct str kind_names[DROPPED_STATES] = {
     [DROPPED_JOURNAL_RECORD] = STR_INIT("journal_record"),
     [DROPPED_HISTORY_BLOCK] = STR_INIT("history_block"),
     [DROPPED_HISTORY_EVENT] = STR_INIT("history_event"),
+    [DROPPED_HISTORY_TEXTS] = STR_INIT("history_texts"),
     [DROPPED_PEER] = STR_INIT("peer"),
     [DROPPED_PROCESS_MESSAGE] = STR_INIT("process_message"),
 };

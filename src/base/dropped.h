@@ -11,6 +11,7 @@ enum dropped_state {
     DROPPED_JOURNAL_RECORD,  /* A change that the buffer of a failing disk has no room for. */
     DROPPED_HISTORY_BLOCK,   /* The oldest events of a full history. */
     DROPPED_HISTORY_EVENT,   /* An event that could not be stored, written or sent to a peer. */
+    DROPPED_HISTORY_TEXTS,   /* The oldest texts of incidents, for lack of room or memory. */
     DROPPED_PEER,            /* An entry in a full table of peers. */
     DROPPED_PROCESS_MESSAGE, /* Alerts or gossip between the main and the metrics process. */
     DROPPED_STATES

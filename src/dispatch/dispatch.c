@@ -116,6 +116,7 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
                                                dispatch_outcomes_observer(dispatcher) };
     dispatch_destinations_init(&dispatcher->destinations);
     arena_init(&dispatcher->outcomes.scratch, ARENA_NO_LIMIT);
+    arena_init(&dispatcher->outcomes.text_scratch, ARENA_NO_LIMIT);
     dispatcher->notifier = notifier_new(&notifier_options, alerts, dispatcher->silencer, log,
                                         &dispatcher->options.rng);
 

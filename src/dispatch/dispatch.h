@@ -211,6 +211,10 @@ bool dispatch_has_member(const struct dispatch *dispatcher, const struct alert_s
  * outcomes of the stored alerts are restored from it. */
 void dispatch_set_history(struct dispatch *dispatcher, struct history *history);
 
+/* Adds to the history that a resolved alert was silenced when it ended, if no flush has found that
+ * yet. Call it before the resolution is added. */
+void dispatch_history_alert_ending(struct dispatch *dispatcher, fingerprint fp);
+
 /* Returns true if an alert with these labels would be inhibited, and then sets *by to the
  * source. */
 bool dispatch_would_inhibit(struct dispatch *dispatcher, struct wire_time now, struct labels labels,

@@ -1,6 +1,6 @@
 /* Internal structures of the dispatcher, shared by dispatch.c, group.c, derived.c, view.c,
- * history_events.c, destinations.c and outcomes.c. They belong to the alert thread unless noted
- * otherwise. */
+ * history_events.c, destinations.c, outcomes.c and outcome_text.c. They belong to the alert thread
+ * unless noted otherwise. */
 #ifndef TOCSIN_DISPATCH_DISPATCH_INT_H
 #define TOCSIN_DISPATCH_DISPATCH_INT_H
 
@@ -335,10 +335,26 @@ void dispatch_view_drop_outdated(struct dispatch *dispatcher);
 void dispatch_history_flush_started(struct dispatch *dispatcher, const struct notify_alert *alerts,
                                     size_t n);
 
-/* Adds to the history which alerts of a finished flush have resolved, are firing again or are
- * muted. */
+/* Adds to the history which alerts of a finished flush have resolved or are firing again, and the
+ * changes in their muting. */
 void dispatch_history_flush_done(struct dispatch *dispatcher, const struct group *group,
                                  const struct notify_alert *alerts, size_t n);
+
+/* ---- outcome_text.c ---- */
+
+/* Capture the text of an incident if it is needed: when its record begins, when a flush of its
+ * alert starts, and before its first notification, of the time `at`, enters the record. */
+void dispatch_text_began(struct dispatch *dispatcher, struct incident_record *record,
+                         const struct alert *alert);
+void dispatch_text_flushing(struct dispatch *dispatcher, struct incident_record *record,
+                            const struct alert *alert);
+void dispatch_text_notified(struct dispatch *dispatcher, struct incident_record *record,
+                            wall_ms at);
+
+/* Keep the texts of long incidents from expiring: that of a record that has just been written for
+ * the last time, and from time to time those of all open records. */
+void dispatch_text_settled(struct dispatch *dispatcher, const struct incident_record *record);
+void dispatch_text_step(struct dispatch *dispatcher);
 
 /* ---- destinations.c ---- */
 
@@ -387,6 +403,10 @@ void dispatch_outcomes_forget(struct dispatch *dispatcher, const struct alert_sl
 
 /* Applies the log entries of a group, which may have arrived before its alerts did. */
 void dispatch_outcomes_read_log(struct dispatch *dispatcher, const struct group *group);
+
+/* Reports the alerts of a flush that may have to notify some of them for the first time. */
+void dispatch_outcomes_flush_started(struct dispatch *dispatcher, const struct notify_alert *alerts,
+                                     size_t n);
 
 /* Applies what a flush has found, after it has applied muting and again when it ends. */
 void dispatch_outcomes_flushed(struct dispatch *dispatcher, struct group *group,

@@ -789,6 +789,8 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
     else if (group->gained)
         dispatch_history_flush_started(dispatcher, alerts, n);
     group->gained = false;
+    if (!is_derived && group->has_new_incidents)
+        dispatch_outcomes_flush_started(dispatcher, alerts, n);
 
     /* With a timer phase of its own, a step could send an end that its route never finds. */
     dispatch_derived_flush_now(dispatcher, group);

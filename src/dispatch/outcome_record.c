@@ -136,6 +136,24 @@ const struct incident_delivery *incident_deciding(const struct incident_record *
     return best;
 }
 
+wall_ms incident_notified_at(const struct incident_record *record)
+{
+    const struct incident_delivery *deciding = incident_deciding(record, /*receiver=*/STR_EMPTY);
+    return deciding ? deciding->notified_at : 0;
+}
+
+struct history_text_query incident_text_query(const struct incident_record *record,
+                                              wall_ms next_began_at)
+{
+    /* A client can give the same start to all of its incidents. */
+    const wall_ms older_ended_at = record->older ? record->older->ended_at : 0;
+    return (struct history_text_query){ .fp = record->fp,
+                                        .from = max_i64(record->began_at - 1, older_ended_at) + 1,
+                                        .to =
+                                            record->ended_at ? record->ended_at : next_began_at - 1,
+                                        .notified_at = incident_notified_at(record) };
+}
+
 static bool gap_matters(enum outcome_gap gap, enum outcome_reason reason)
 {
     if (reason <= REASON_NO_RECEIVER)

@@ -65,6 +65,8 @@ static void add_evidence(struct dispatch *dispatcher, struct incident_record *re
     struct incident_delivery *delivery = delivery_to(record, to);
     if (reason <= delivery->reason)
         return;
+    if (reason == REASON_NOTIFIED && !incident_notified_at(record))
+        dispatch_text_notified(dispatcher, record, at);
     delivery->reason = reason;
     if (reason == REASON_NOTIFIED)
         delivery->notified_at = at;
@@ -140,6 +142,7 @@ static void settle(struct dispatch *dispatcher, struct ending *ending)
     struct incident_record *record = ending->record;
     record->gap = gap_of(outcomes, record);
     write_record(dispatcher, record);
+    dispatch_text_settled(dispatcher, record);
 
     for (size_t i = 0; i < record->deliveries_count; i++) {
         const struct incident_delivery *delivery = &record->deliveries[i];
@@ -232,6 +235,7 @@ void dispatch_outcomes_step(struct dispatch *dispatcher)
             dispatch_outcomes_read_log(dispatcher, group);
     }
     map64_deinit(unread);
+    dispatch_text_step(dispatcher);
 
     arena_reset(&dispatcher->outcomes.scratch);
     for (size_t i = 0; i < REVIEWS_PER_STEP; i++) {
@@ -326,6 +330,7 @@ void dispatch_outcomes_follow(struct dispatch *dispatcher, const struct alert_sl
         record->reported_at = fired_at > period.closed_at ? fired_at : 0;
         record->older = map64_put(&outcomes->latest, slot->value->nflog_hash, record);
         add_destinations(dispatcher, record, cached);
+        dispatch_text_began(dispatcher, record, slot->value);
 
         /* A peer may have notified a recurrence before this replica learned of it, and the entry
          * could be replaced before the next flush. */
@@ -587,6 +592,16 @@ static void apply_finding(struct dispatch *dispatcher, struct group *group,
     }
 }
 
+void dispatch_outcomes_flush_started(struct dispatch *dispatcher, const struct notify_alert *alerts,
+                                     size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        struct incident_record *record = open_record_of(dispatcher, alerts[i].slot);
+        if (record && alerts[i].state == ALERT_FIRING)
+            dispatch_text_flushing(dispatcher, record, alerts[i].slot->value);
+    }
+}
+
 void dispatch_outcomes_flushed(struct dispatch *dispatcher, struct group *group,
                                const struct notify_flush *flush)
 {
@@ -780,6 +795,7 @@ void dispatch_outcomes_deinit(struct dispatch *dispatcher)
     map64_deinit(&outcomes->unread);
     timer_heap_deinit(&outcomes->endings);
     arena_deinit(&outcomes->scratch);
+    arena_deinit(&outcomes->text_scratch);
 }
 
 /* ---- Readers ---- */

@@ -6,7 +6,7 @@
 #ifndef TOCSIN_DISPATCH_OUTCOMES_H
 #define TOCSIN_DISPATCH_OUTCOMES_H
 
-#include "alert/history/history.h"
+#include "alert/history/texts.h"
 #include "base/map.h"
 #include "base/metric.h"
 
@@ -96,6 +96,12 @@ struct incident_record {
     bool has_new_routes; /* The dispatcher has yet to add their destinations. */
     bool is_shared;      /* A peer may have fetched it before it was settled. Not stored. */
     bool is_firing;      /* Set by dispatch_read_incident(). The history does not store it. */
+
+    /* For the dispatcher: a hash of the annotations that were last captured or 0, and the last
+     * flush that had to notify the incident. Not stored. */
+    uint32_t text_hash;
+    wall_ms text_flushed_at;
+
     struct incident_record *older; /* The previous incident of the alert, or NULL. */
 };
 
@@ -108,6 +114,14 @@ struct incident_delivery *incident_find(const struct incident_record *record,
  * none. */
 const struct incident_delivery *incident_deciding(const struct incident_record *record,
                                                   struct str receiver);
+
+/* Returns the time of the incident's first notification, or 0. */
+wall_ms incident_notified_at(const struct incident_record *record);
+
+/* Returns the query for the text of an incident. next_began_at is the start of the alert's next
+ * one, or INT64_MAX. */
+struct history_text_query incident_text_query(const struct incident_record *record,
+                                              wall_ms next_began_at);
 
 /* Returns the outcome of one of the record's deliveries. */
 enum outcome incident_outcome(const struct incident_record *record,

@@ -75,7 +75,7 @@ struct outcomes {
     wall_ms interrupted_until;
     size_t peers_count, peers_count_max;
     uint64_t deaths_count; /* See struct dispatch_event. */
-    struct arena scratch;
+    struct arena scratch, text_scratch;
 
     history_event_fn *share; /* See dispatch_share_ended_incidents(). */
     void *share_arg;

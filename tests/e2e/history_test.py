@@ -99,10 +99,10 @@ def test_ended_incident_has_its_error_severity_and_runbook():
         server.port, *[alert("DiskFull", own, annotations, ends=time.time()) for own in labels]
     )
 
-    for matcher in "n=000", "n=129":
+    for matcher, gap in ("n=000", []), ("n=129", ["omitted"]):
         out = ctl(server, "why", matcher)
         events = re.findall(r"^  [\d:]{8}  (\w+)", out, re.MULTILINE)
-        assert events[:4] == ["started", "failing", "notified", "resolved"], out
+        assert events[: 4 + len(gap)] == ["started", "failing", *gap, "notified", "resolved"], out
         assert all(text in out for text in ["code 503", "(critical)", *annotations.values()]), out
     row = ctl(server, "history", "--failed", "n=000")
     assert "critical" in row and "after failing since" in row, row

@@ -1,6 +1,6 @@
 /* Restores arbitrary bytes as the history file, and reads the events in each way. The part that
  * is reported as valid must load completely, because the server truncates the file to it. */
-#include "alert/history/history.h"
+#include "alert/history/texts.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -34,6 +34,14 @@ static size_t restore(struct str file)
     for (struct history_event event; history_view_next(view, &arena, &event);)
         read_event(&backward, &event);
     ASSERT(forward == backward);
+
+    struct buf texts = { 0 };
+    struct history_text_query query = { .fp = 1, .to = INT64_MAX };
+    history_texts_find(history_view_texts(view), &arena, &query, 1);
+    history_texts_export(history_view_texts(view), &texts);
+    history_texts_write_page(history_texts_of(history), /*after=*/0, INT64_MAX, STR("a"), &texts,
+                             SIZE_MAX);
+    buf_deinit(&texts);
 
     (void)history_visit_page(history, /*since=*/0, read_event, &paged);
     history_add(history, &(struct history_event){ .kind = HISTORY_JOINED, .at = 1000 });

@@ -1,6 +1,7 @@
 /* Implements both sides of the exchange that catch_up.h describes. The responder keeps no state. */
 #include "alert/history/catch_up.h"
 
+#include "alert/history/texts.h"
 #include "base/dropped.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -45,8 +46,9 @@ struct history_catch_up {
     wall_ms first_join;
     struct period downtime; /* Zero once it is no longer fetched. */
 
-    /* Maps a time divided by SLOT_MS to the number of the peer that supplied its alert events. */
-    struct int_map64 suppliers;
+    /* Map a time divided by SLOT_MS to the number of the peer that supplied its alert events, and
+     * its texts. A peer can have the former without the latter. */
+    struct int_map64 suppliers, text_suppliers;
     struct map64 sharing; /* The hashed names of the current peers that share alerts. */
 };
 
@@ -74,6 +76,7 @@ void history_catch_up_free(struct history_catch_up *catch_up)
     while (!TAILQ_EMPTY(&catch_up->peers))
         remove_peer(catch_up, TAILQ_FIRST(&catch_up->peers));
     int_map64_deinit(&catch_up->suppliers);
+    int_map64_deinit(&catch_up->text_suppliers);
     map64_deinit(&catch_up->sharing);
     mem_free(catch_up);
 }
@@ -156,7 +159,7 @@ static bool is_alert_event_in(struct period period, const struct history_event *
         event->kind == HISTORY_OUTCOME ? history_happened_at(event) : event->at;
     return (event->kind == HISTORY_FIRING || event->kind == HISTORY_RESOLVED ||
             event->kind == HISTORY_MUTED || event->kind == HISTORY_OUTCOME ||
-            event->kind == HISTORY_DROPPED) &&
+            event->kind == HISTORY_UNMUTED || event->kind == HISTORY_DROPPED) &&
            event->at > period.after && began_at <= period.until;
 }
 
@@ -208,30 +211,61 @@ struct str history_catch_up_respond(const struct history *history, struct str se
 
     uvarint_write(page, number);
     varint_write(page, since);
-    varint_write(page, history_visit_page(history, since, add_to_page, &builder));
+    const wall_ms until = history_visit_page(history, since, add_to_page, &builder);
+    history_texts_write_page(history_texts_of(history), max_i64(since, builder.alerts.after),
+                             min_i64(until, builder.alerts.until), self, &builder.events,
+                             PAGE_BYTES_MAX);
+    varint_write(page, until);
     buf_str(page, buf_view(&builder.events));
     buf_deinit(&builder.events);
     return request; /* Only the name is left. */
 }
 
-/* Accepts an alert event of the downtime, unless another peer has supplied one near that time. */
-static bool accept_alert_event(void *arg, const struct history_event *event)
+/* Makes the peer the supplier for a time. Returns false if another one has supplied a time near
+ * it. */
+static bool claim_time(struct int_map64 *suppliers, const struct peer *peer, wall_ms at)
 {
-    struct history_catch_up *catch_up = arg;
-    const struct peer *peer = TAILQ_FIRST(&catch_up->peers);
-    if (!is_alert_event_in(alert_period(catch_up, peer), event))
-        return false;
-    if (event->at > catch_up->downtime.until)
-        return true; /* It is a record, whose copies merge. */
-
-    const int64_t slot = event->at / SLOT_MS;
+    const int64_t slot = at / SLOT_MS;
     for (int64_t nearby = slot - 1; nearby <= slot + 1; nearby++) {
-        const uint64_t supplier = int_map64_get(&catch_up->suppliers, (uint64_t)nearby);
+        const uint64_t supplier = int_map64_get(suppliers, (uint64_t)nearby);
         if (supplier && supplier != peer->number)
             return false;
     }
-    int_map64_put(&catch_up->suppliers, (uint64_t)slot, peer->number);
+    int_map64_put(suppliers, (uint64_t)slot, peer->number);
     return true;
+}
+
+struct page_reader {
+    struct history_catch_up *catch_up;
+    const struct peer *peer;
+    wall_ms now;
+    struct history_text_reader texts;
+};
+
+/* Stores a text of the downtime. Every text is read, because later ones may refer to its values. */
+static void receive_text(struct page_reader *reader, const struct history_event *event)
+{
+    struct history_catch_up *catch_up = reader->catch_up;
+    const struct period period = alert_period(catch_up, reader->peer);
+    struct history_text text;
+    if (history_text_read(&reader->texts, event, &text) && event->at > period.after &&
+        event->at <= period.until && claim_time(&catch_up->text_suppliers, reader->peer, event->at))
+        history_texts_add(history_texts_of(catch_up->history), min_i64(event->at, reader->now),
+                          &text);
+}
+
+/* Accepts an alert event of the downtime, unless another peer has supplied one near that time. */
+static bool accept_alert_event(void *arg, const struct history_event *event)
+{
+    struct page_reader *reader = arg;
+    struct history_catch_up *catch_up = reader->catch_up;
+    if (event->kind == HISTORY_TEXT)
+        receive_text(reader, event);
+    if (!is_alert_event_in(alert_period(catch_up, reader->peer), event))
+        return false;
+    if (event->at > catch_up->downtime.until)
+        return true; /* It is a record, whose copies merge. */
+    return claim_time(&catch_up->suppliers, reader->peer, event->at);
 }
 
 bool history_catch_up_receive(struct history_catch_up *catch_up, wall_ms now, struct str page)
@@ -244,7 +278,10 @@ bool history_catch_up_receive(struct history_catch_up *catch_up, wall_ms now, st
     if (!peer || number != peer->number || since != peer->since || until <= since)
         return false;
 
-    history_merge(catch_up->history, now, page, accept_alert_event, catch_up);
+    struct page_reader reader = { .catch_up = catch_up, .peer = peer, .now = now };
+    history_text_reader_init(&reader.texts);
+    history_merge(catch_up->history, now, page, accept_alert_event, &reader);
+    history_text_reader_deinit(&reader.texts);
     peer->since = until;
     peer->attempts = 0;
     if (until == INT64_MAX)

@@ -8,6 +8,7 @@
  * so copies of these events cannot be recognized. They are fetched only for the downtime before
  * this start, and each part of the downtime is taken from a single peer. The record of an
  * incident from the downtime can be written later. Records merge, so any peer may supply those.
+ * The texts of the downtime follow the other events of each page, and come from a single peer too.
  *
  * formats/history.md describes the messages. The thread that owns the history calls all
  * functions. */

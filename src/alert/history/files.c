@@ -2,6 +2,7 @@
  * whenever a file is completed or deleted. */
 #include "alert/history/files.h"
 
+#include "alert/history/texts.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/minmax.h"
@@ -18,6 +19,9 @@ enum { READ_BYTES = 512 << 10 }; /* Larger than any event. */
  * earlier version, and may have any size. */
 static const uint64_t NUMBER_IMPORTED = UINT64_MAX - 1, NUMBER_CURRENT = UINT64_MAX;
 
+/* The current file of each series. */
+static const char EVENTS_NAME[] = "history", TEXTS_NAME[] = "history-text";
+
 struct segment {
     struct str path;
     uint64_t number, bytes;
@@ -31,14 +35,19 @@ struct segment_list {
     struct arena arena;
 };
 
-static bool parse_name(struct str name, struct segment *segment)
+static const char *name_of(const struct history_files *files)
 {
-    const struct str prefix = STR("history.");
-    *segment = (struct segment){ .number = NUMBER_CURRENT, .written_at = INT64_MAX };
-    if (!str_starts(name, prefix))
-        return str_eq(name, STR("history"));
+    return files->has_texts ? TEXTS_NAME : EVENTS_NAME;
+}
 
-    struct str rest = str_from(name, prefix.n), number;
+static bool parse_name(struct str name, const char *series, struct segment *segment)
+{
+    const struct str prefix = str_c(series);
+    *segment = (struct segment){ .number = NUMBER_CURRENT, .written_at = INT64_MAX };
+    if (!str_starts(name, prefix) || !str_starts(str_from(name, prefix.n), STR(".")))
+        return str_eq(name, prefix);
+
+    struct str rest = str_from(name, prefix.n + 1), number;
     if (str_eq(rest, STR("old"))) {
         segment->number = NUMBER_IMPORTED;
         return true;
@@ -50,7 +59,8 @@ static bool parse_name(struct str name, struct segment *segment)
 
 bool history_is_file_name(struct str name)
 {
-    return parse_name(name, &(struct segment){ 0 });
+    struct segment ignored;
+    return parse_name(name, EVENTS_NAME, &ignored) || parse_name(name, TEXTS_NAME, &ignored);
 }
 
 static int by_number(const void *a, const void *b)
@@ -59,8 +69,9 @@ static int by_number(const void *a, const void *b)
     return mem_compare_u64(&x->number, &y->number);
 }
 
-/* Lists the files, or none if dir cannot be read. The caller frees list->arena. */
-static void list_segments(struct fs *fs, struct str dir, struct segment_list *list)
+/* Lists the files of a series, or none if dir cannot be read. The caller frees list->arena. */
+static void list_segments(struct fs *fs, struct str dir, const char *series,
+                          struct segment_list *list)
 {
     struct buf names = { 0 };
     struct err ignored;
@@ -71,7 +82,7 @@ static void list_segments(struct fs *fs, struct str dir, struct segment_list *li
     for (struct str rest = buf_view(&names), name; is_listed && str_split(&rest, '\0', &name);) {
         struct segment segment;
         struct fs_stat status;
-        if (!parse_name(name, &segment))
+        if (!parse_name(name, series, &segment))
             continue;
         segment.path = arena_printf(&list->arena, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name));
         if (!fs->stat(fs, segment.path, &status, &ignored))
@@ -97,13 +108,22 @@ static void remove_segment(struct fs *fs, struct segment_list *list, size_t inde
         list->bytes -= list->v[index].bytes;
 }
 
-void history_files_shrink(struct fs *fs, struct str dir, uint64_t bytes_max)
+/* Deletes the oldest files of a series until at most bytes_max remain, and returns what does. */
+static uint64_t shrink_series(struct fs *fs, struct str dir, const char *series, uint64_t bytes_max)
 {
     struct segment_list list;
-    list_segments(fs, dir, &list);
+    list_segments(fs, dir, series, &list);
     for (size_t i = 0; i < list.n && list.bytes > bytes_max; i++)
         remove_segment(fs, &list, i);
     arena_deinit(&list.arena);
+    return list.bytes;
+}
+
+void history_files_shrink(struct fs *fs, struct str dir, uint64_t bytes_max)
+{
+    const uint64_t events_bytes = shrink_series(fs, dir, EVENTS_NAME, UINT64_MAX);
+    shrink_series(fs, dir, TEXTS_NAME, bytes_max - min_u64(bytes_max, events_bytes));
+    shrink_series(fs, dir, EVENTS_NAME, bytes_max);
 }
 
 static uint64_t segment_bytes_max(const struct history_files *files)
@@ -111,12 +131,36 @@ static uint64_t segment_bytes_max(const struct history_files *files)
     return max_u64(min_u64(files->bytes_max, files->volume_bytes) / SEGMENTS, SEGMENT_BYTES_MIN);
 }
 
+struct history_files history_files_for_texts(const struct history_files *events)
+{
+    return (struct history_files){ .fs = events->fs,
+                                   .dir = events->dir,
+                                   .retention_ms = history_texts_retention_ms(events->retention_ms),
+                                   .bytes_max = events->bytes_max,
+                                   .has_texts = true };
+}
+
+void history_files_fit_texts(struct history_files *texts, const struct history_files *events)
+{
+    /* The current file of the events counts with the size to which it may grow. */
+    struct segment_list list;
+    list_segments(events->fs, events->dir, EVENTS_NAME, &list);
+    if (list.n && list.v[list.n - 1].number == NUMBER_CURRENT)
+        list.bytes -= list.v[list.n - 1].bytes;
+    const uint64_t taken_bytes = list.bytes + segment_bytes_max(events);
+    arena_deinit(&list.arena);
+
+    const uint64_t room_bytes = min_u64(events->bytes_max, events->volume_bytes);
+    texts->volume_bytes = room_bytes - min_u64(room_bytes, taken_bytes);
+    shrink_series(texts->fs, texts->dir, TEXTS_NAME, texts->volume_bytes);
+}
+
 /* Applies the limits to the completed segments, and leaves room for the current one to grow. */
 static void apply_limits(struct history_files *files, wall_ms now)
 {
     const uint64_t full_bytes = segment_bytes_max(files);
     struct segment_list list;
-    list_segments(files->fs, files->dir, &list);
+    list_segments(files->fs, files->dir, name_of(files), &list);
     if (list.n && list.v[list.n - 1].number == NUMBER_CURRENT)
         list.bytes -= list.v[--list.n].bytes;
     list.bytes += full_bytes;
@@ -142,10 +186,10 @@ static void apply_limits(struct history_files *files, wall_ms now)
 static bool complete_segment(struct history_files *files, const char *name, struct err *err)
 {
     struct segment_list list;
-    list_segments(files->fs, files->dir, &list);
+    list_segments(files->fs, files->dir, name_of(files), &list);
     const struct str from = arena_printf(&list.arena, "%.*s/%s", STR_ARG(files->dir), name);
     const struct str to =
-        arena_printf(&list.arena, "%.*s/history.%llu-%lld", STR_ARG(files->dir),
+        arena_printf(&list.arena, "%.*s/%s.%llu-%lld", STR_ARG(files->dir), name_of(files),
                      (unsigned long long)list.next_number, (long long)files->written_at);
     const bool ok = files->fs->rename(files->fs, from, to, err) || err->code == ERR_NOT_FOUND;
     arena_deinit(&list.arena);
@@ -154,9 +198,11 @@ static bool complete_segment(struct history_files *files, const char *name, stru
 
 static bool rotate(struct history_files *files, wall_ms now, struct err *err)
 {
-    const bool ok = complete_segment(files, "history", err);
-    if (ok)
+    const bool ok = complete_segment(files, name_of(files), err);
+    if (ok) {
         files->valid_bytes = 0;
+        files->completed_count++;
+    }
     apply_limits(files, now);
     return ok;
 }
@@ -173,7 +219,7 @@ static bool write_events(struct history_files *files, struct str events, struct 
     struct fs *fs = files->fs;
     struct fs_file *file;
     struct buf path = { 0 };
-    buf_printf(&path, "%.*s/history", STR_ARG(files->dir));
+    buf_printf(&path, "%.*s/%s", STR_ARG(files->dir), name_of(files));
     bool ok = fs->open(fs, buf_view(&path), FS_WRITE | FS_CREATE, &file, err);
     buf_deinit(&path);
     if (!ok)
@@ -235,7 +281,8 @@ bool history_files_resume(struct history_files *files, wall_ms now)
 {
     struct err ignored;
     files->written_at = now;
-    return complete_segment(files, "history.old", &ignored) && rotate(files, now, &ignored);
+    return (files->has_texts || complete_segment(files, "history.old", &ignored)) &&
+           rotate(files, now, &ignored);
 }
 
 void history_files_expire(struct history_files *files, wall_ms now)
@@ -276,7 +323,7 @@ static size_t load_segment(struct fs *fs, struct str path, struct history *histo
 void history_files_read(const struct history_files *files, struct history *history)
 {
     struct segment_list list;
-    list_segments(files->fs, files->dir, &list);
+    list_segments(files->fs, files->dir, name_of(files), &list);
     for (size_t i = 0; i < list.n; i++)
         load_segment(files->fs, list.v[i].path, history);
     arena_deinit(&list.arena);
@@ -286,7 +333,7 @@ void history_files_load(struct history_files *files, wall_ms now, struct history
 {
     struct segment_list list;
     apply_limits(files, now);
-    list_segments(files->fs, files->dir, &list);
+    list_segments(files->fs, files->dir, name_of(files), &list);
 
     for (size_t i = 0; i < list.n; i++) {
         const size_t valid_bytes = load_segment(files->fs, list.v[i].path, history);

@@ -5,7 +5,7 @@
  * - B1: Only the newest block changes, and only after `used`. A view remembers the value of `used`
  *   at its creation.
  * - B2: The total size stays within the limit, because starting a new block drops the oldest if
- *   necessary.
+ *   necessary. The texts get the room that is left.
  * - B3: Local events are appended, and the events of peers are inserted by time. An insertion
  *   replaces the affected block with a copy, so its cost does not depend on the age of the event.
  * - B4: Older blocks are replaced with compressed copies. The limit applies to their original
@@ -14,6 +14,7 @@
  *   alert names and groups. A view that selects other keys does not decompress it. */
 #include "alert/history/history.h"
 
+#include "alert/history/texts.h"
 #include "base/bytes.h"
 #include "base/dropped.h"
 #include "base/map.h"
@@ -38,6 +39,12 @@
 /* The key of the HISTORY_DROPPED events, which can concern any alert. */
 #define DROPPED_KEY 1
 
+/* The key of the events that do not list all of their alerts. */
+#define INCOMPLETE_KEY 2
+
+/* The kinds after HISTORY_OUTCOME are encoded as this one, with their own number as the count. */
+#define EXTENDED_KIND 9
+
 struct block {
     struct refcount refs;
     size_t used, capacity;   /* In bytes, without compression. */
@@ -56,7 +63,8 @@ struct history {
     size_t bytes, bytes_max; /* The total capacity of the blocks, and its limit. */
     bool is_full, is_catching_up;
     struct buf unsaved, scratch;
-    struct int_map64 firing; /* Maps each unresolved alert to the kind of its last event plus 1. */
+    struct int_map64 firing; /* Maps each unresolved alert to the result of state_after(). */
+    struct history_texts *texts;
     history_event_fn *merged;
     void *merged_arg;
 };
@@ -67,6 +75,7 @@ struct history_view {
     size_t at;             /* The number of unread bytes in blocks[count - 1]. */
     size_t newest_used;    /* The initial value of `at`. */
     struct history_extent extent;
+    struct history_texts_view *texts;
 
     /* The contents of `current`, the block that was read last. They may be in `decompressed`. */
     const struct block *current;
@@ -118,7 +127,13 @@ struct history *history_new(size_t bytes_max)
 {
     struct history *history = MEM_NEW(struct history);
     history->bytes_max = bytes_max ? bytes_max : HISTORY_BYTES_MAX;
+    history->texts = history_texts_new();
     return history;
+}
+
+struct history_texts *history_texts_of(const struct history *history)
+{
+    return history->texts;
 }
 
 void history_free(struct history *history)
@@ -128,6 +143,7 @@ void history_free(struct history *history)
     for (size_t i = 0; i < history->count; i++)
         release_block(history->blocks[i]);
     mem_free(history->blocks);
+    history_texts_free(history->texts);
     int_map64_deinit(&history->firing);
     buf_deinit(&history->unsaved);
     buf_deinit(&history->scratch);
@@ -200,6 +216,8 @@ static bool any_key(const struct history_event *event, bool (*test)(void *arg, u
 {
     if (event->kind == HISTORY_DROPPED)
         return test(arg, DROPPED_KEY);
+    if (!history_list_is_complete(event) && test(arg, INCOMPLETE_KEY))
+        return true;
     if (event->labels.n && (test(arg, key_of_name(labels_get(event->labels, STR("alertname")))) ||
                             test(arg, key_of_alert(labels_fingerprint(event->labels)))))
         return true;
@@ -266,9 +284,10 @@ static uint64_t duration_ms(const struct history_event *event)
 static void encode(struct buf *out, const struct history_event *event)
 {
     ASSERT(event->kind < HISTORY_KINDS); /* decode() would reject any other kind. */
-    uvarint_write(out, (uint64_t)event->kind);
+    const bool is_extended = event->kind > HISTORY_OUTCOME;
+    uvarint_write(out, is_extended ? EXTENDED_KIND : (uint64_t)event->kind);
     varint_write(out, event->at);
-    uvarint_write(out, event->count);
+    uvarint_write(out, is_extended ? (uint64_t)event->kind : event->count);
     uvarint_write(out, duration_ms(event));
     encode_text(out, event->group);
     encode_text(out, event->receiver);
@@ -355,11 +374,19 @@ void history_drop_before(struct history *history, wall_ms before)
         remove_block(history, 0);
         history->is_full = false;
     }
+    history_texts_drop_before(history->texts, before);
+}
+
+static void shrink_texts(struct history *history)
+{
+    history_texts_shrink(history->texts,
+                         history->bytes_max - min_size(history->bytes, history->bytes_max));
 }
 
 /* Restores B2. The block that is being filled does not count. */
 static void enforce_size_limit(struct history *history)
 {
+    shrink_texts(history);
     while (history->bytes > history->bytes_max + BLOCK_BYTES) {
         remove_block(history, 0);
         history->is_full = true;
@@ -415,37 +442,64 @@ void history_add(struct history *history, const struct history_event *event)
     queue_for_file(history, buf_view(&history->scratch));
 }
 
-enum history_kind history_last_of(const struct history *history, fingerprint fp)
+/* The recorded state of an alert. Any other value is the result of muted_state(). */
+enum { STATE_RESOLVED, STATE_FIRING };
+
+static uint64_t muted_state(struct str cause)
 {
-    const uint64_t stored = int_map64_get(&history->firing, fp);
-    return stored ? (enum history_kind)(stored - 1) : HISTORY_RESOLVED;
+    return str_hash(cause, 0) | (STATE_FIRING + 1);
 }
 
-static void set_last(struct history *history, fingerprint fp, enum history_kind kind)
+static uint64_t state_after(const struct history_event *event)
 {
-    ASSERT(kind == HISTORY_FIRING || kind == HISTORY_MUTED || kind == HISTORY_RESOLVED);
-    if (kind == HISTORY_RESOLVED)
+    if (event->kind == HISTORY_MUTED)
+        return muted_state(event->text);
+    ASSERT(event->kind == HISTORY_FIRING || event->kind == HISTORY_UNMUTED ||
+           event->kind == HISTORY_RESOLVED);
+    return event->kind == HISTORY_RESOLVED ? STATE_RESOLVED : STATE_FIRING;
+}
+
+static void set_state(struct history *history, fingerprint fp, uint64_t state)
+{
+    if (state == STATE_RESOLVED)
         int_map64_remove(&history->firing, fp);
     else
-        int_map64_put(&history->firing, fp, (uint64_t)kind + 1);
+        int_map64_put(&history->firing, fp, state);
+}
+
+enum history_kind history_last_of(const struct history *history, fingerprint fp)
+{
+    const uint64_t state = int_map64_get(&history->firing, fp);
+    if (state == STATE_RESOLVED)
+        return HISTORY_RESOLVED;
+    return state == STATE_FIRING ? HISTORY_FIRING : HISTORY_MUTED;
+}
+
+bool history_is_muted_by(const struct history *history, fingerprint fp, struct str cause)
+{
+    return int_map64_get(&history->firing, fp) == muted_state(cause);
 }
 
 void history_add_alert(struct history *history, fingerprint fp, const struct history_event *event)
 {
-    enum history_kind last = history_last_of(history, fp);
-    if (last == event->kind || (last == HISTORY_MUTED && event->kind == HISTORY_FIRING))
+    const uint64_t state = state_after(event);
+    const bool is_muted = history_last_of(history, fp) == HISTORY_MUTED;
+    if (state == int_map64_get(&history->firing, fp) ||
+        (event->kind == HISTORY_FIRING && is_muted) ||
+        (event->kind == HISTORY_UNMUTED && !is_muted))
         return;
-    set_last(history, fp, event->kind);
+    set_state(history, fp, state);
     history_add(history, event);
 }
 
 bool history_has_unsaved(const struct history *history)
 {
-    return history->unsaved.n > 0;
+    return history->unsaved.n > 0 || history_texts_has_work(history->texts);
 }
 
 void history_drain(struct history *history, struct buf *out)
 {
+    shrink_texts(history); /* Texts may have been added without any other event. */
     buf_str(out, buf_view(&history->unsaved));
     buf_deinit(&history->unsaved); /* A catch-up can make it as large as the whole history. */
 }
@@ -456,7 +510,7 @@ static bool decode(struct str rest, struct arena *arena, struct history_event *e
 {
     uint64_t kind, ms, labels_count;
     *event = (struct history_event){ 0 };
-    if (!uvarint_take(&rest, &kind) || kind >= HISTORY_KINDS || !varint_take(&rest, &event->at) ||
+    if (!uvarint_take(&rest, &kind) || kind > HISTORY_OUTCOME || !varint_take(&rest, &event->at) ||
         !uvarint_take(&rest, &event->count) || !uvarint_take(&rest, &ms) ||
         !uvarint_take_str(&rest, &event->group) || !uvarint_take_str(&rest, &event->receiver) ||
         !uvarint_take_str(&rest, &event->text) || !uvarint_take(&rest, &labels_count) ||
@@ -468,6 +522,10 @@ static bool decode(struct str rest, struct arena *arena, struct history_event *e
         if (!uvarint_take_str(&rest, &labels[i].name) || !uvarint_take_str(&rest, &labels[i].value))
             return false;
 
+    if (kind == EXTENDED_KIND && event->count > HISTORY_OUTCOME && event->count < HISTORY_KINDS) {
+        kind = event->count;
+        event->count = 0;
+    }
     event->kind = (enum history_kind)kind;
     event->seconds = (double)ms / 1000;
     event->labels = (struct labels){ labels, (size_t)labels_count };
@@ -485,10 +543,11 @@ static bool decode(struct str rest, struct arena *arena, struct history_event *e
     return rest.n == 0 && event->truncated <= event->count;
 }
 
-/* Earlier versions stored changed annotations as kind 9, and flushes as kind 10 with a receiver. */
+/* Earlier versions stored changed annotations as kind 9 without a count, and flushes as kind 10
+ * with a receiver. The extended kinds of later versions are skipped too. */
 static bool is_obsolete(const struct history_event *event)
 {
-    return event->kind == 9 || (event->kind == HISTORY_DROPPED && event->receiver.n);
+    return event->kind == EXTENDED_KIND || (event->kind == HISTORY_DROPPED && event->receiver.n);
 }
 
 /* Decodes an event of a block, which contains only events that were encoded or validated here. */
@@ -676,6 +735,11 @@ size_t history_restore(struct history *history, struct str bytes)
         valid_bytes = all - bytes.n;
         if (is_obsolete(&event))
             continue;
+        if (event.kind == HISTORY_TEXT) {
+            history_texts_restore(history->texts, &event);
+            shrink_texts(history);
+            continue;
+        }
 
         if (event.node.n && is_late(history, event.at))
             entry_list_add(&late, &arena, entry_of(&event, encoded));
@@ -684,8 +748,8 @@ size_t history_restore(struct history *history, struct str bytes)
 
         /* The recorded state of an alert follows only the observations of this replica. */
         if (!event.node.n && (event.kind == HISTORY_FIRING || event.kind == HISTORY_MUTED ||
-                              event.kind == HISTORY_RESOLVED))
-            set_last(history, labels_fingerprint(event.labels), event.kind);
+                              event.kind == HISTORY_UNMUTED || event.kind == HISTORY_RESOLVED))
+            set_state(history, labels_fingerprint(event.labels), state_after(&event));
     }
 
     insert_by_time(history, late);
@@ -839,6 +903,7 @@ struct history_view *history_view(struct history *history)
     view->retained_count = history->count;
     view->count = history->count;
     view->extent = history_extent(history);
+    view->texts = history_texts_view(history->texts);
     for (size_t i = 0; i < history->count; i++) {
         view->blocks[i] = history->blocks[i];
         refcount_retain(&view->blocks[i]->refs);
@@ -856,6 +921,7 @@ void history_view_free(struct history_view *view)
     for (size_t i = 0; i < view->retained_count; i++)
         release_block(view->blocks[i]);
     mem_free(view->blocks);
+    history_texts_view_free(view->texts);
     buf_deinit(&view->decompressed);
     map64_deinit(&view->selected);
     arena_deinit(&view->scratch);
@@ -872,6 +938,16 @@ void history_view_select_name(struct history_view *view, struct str alertname)
 {
     add_key(&view->selected, key_of_name(alertname));
     add_key(&view->selected, DROPPED_KEY);
+}
+
+void history_view_select_incomplete(struct history_view *view)
+{
+    add_key(&view->selected, INCOMPLETE_KEY);
+}
+
+const struct history_texts_view *history_view_texts(const struct history_view *view)
+{
+    return view->texts;
 }
 
 static bool selects_block(const struct history_view *view, const struct block *block)

@@ -5,7 +5,8 @@
  * Events are encoded into blocks, which are compressed some time after they are full. A reader
  * takes a view, which is a list of blocks, and iterates from newest to oldest while the owner
  * continues to add events. history_drain() returns new events for the file, and history_restore()
- * loads them at startup.
+ * loads them at startup. The texts of incidents are stored apart (texts.h), so that they can be
+ * dropped before any other event.
  *
  * One thread owns the history. A view may be used on any thread. */
 #ifndef TOCSIN_ALERT_HISTORY_HISTORY_H
@@ -45,13 +46,18 @@ enum history_kind {
     HISTORY_SILENCE_EXPIRED,
     HISTORY_JOINED, /* text is the member's name, or its host if the name is generated. */
     HISTORY_LEFT,
-    /* A flush omitted the alert for the first time. labels is set, text is the cause, and seconds
-     * is the time since that flush began. */
+    /* The alert became muted, or the cause changed. labels is set, text is the cause, and seconds
+     * is the time since the flush that found it began. */
     HISTORY_MUTED,
     /* A limit dropped `count` reports of alerts in the last `seconds`. */
     HISTORY_DROPPED = 10,
     /* What became of an incident, as dispatch/outcomes.h encodes it. seconds is its age. */
     HISTORY_OUTCOME,
+
+    /* The remaining kinds have no count. Their encoding is one that earlier versions skip. */
+
+    HISTORY_UNMUTED, /* Like HISTORY_MUTED, for the end of muting. text is empty. */
+    HISTORY_TEXT,    /* list is the text of an incident. Views do not yield this kind. */
     HISTORY_KINDS,
 };
 struct history_event {
@@ -97,12 +103,17 @@ static inline wall_ms history_happened_at(const struct history_event *event)
 }
 
 struct history;
+struct history_texts;
+struct history_texts_view;
 
 /* Creates a history of about bytes_max bytes, or HISTORY_BYTES_MAX if that is 0. */
 struct history *history_new(size_t bytes_max);
 
 /* Frees the history. Existing views remain valid. */
 void history_free(struct history *history);
+
+/* Returns the history's store of texts. */
+struct history_texts *history_texts_of(const struct history *history);
 
 /* Adds a copy of the event. Its strings are truncated to 64 KiB in total. */
 void history_add(struct history *history, const struct history_event *event);
@@ -111,7 +122,11 @@ void history_add(struct history *history, const struct history_event *event);
  * An unknown alert counts as resolved. */
 enum history_kind history_last_of(const struct history *history, fingerprint fp);
 
-/* Adds an event of one of those three kinds if it changes the alert's recorded state. */
+/* Returns true if the recorded state of an alert is HISTORY_MUTED with this text. */
+bool history_is_muted_by(const struct history *history, fingerprint fp, struct str cause);
+
+/* Adds an event of one of those three kinds, or HISTORY_UNMUTED, if it changes the alert's recorded
+ * state or the cause of its muting. */
 void history_add_alert(struct history *history, fingerprint fp, const struct history_event *event);
 
 /* Appends an encoded event for the other replicas. */
@@ -152,15 +167,16 @@ struct history_extent {
 struct history_extent history_extent(const struct history *history);
 void history_set_catching_up(struct history *history, bool is_catching_up);
 
-/* Appends the encoded events that were added since the last call, for writing to the file. */
+/* Appends the encoded events that were added since the last call, for writing to the file. That
+ * excludes the texts. */
 void history_drain(struct history *history, struct buf *out);
 bool history_has_unsaved(const struct history *history);
 
 /* Drops the blocks that contain only events older than `before`. */
 void history_drop_before(struct history *history, wall_ms before);
 
-/* Loads the output of history_drain() up to the first truncated or corrupt event. Returns the
- * number of valid bytes. */
+/* Loads the output of history_drain() or history_texts_drain() up to the first truncated or corrupt
+ * event. Returns the number of valid bytes. */
 size_t history_restore(struct history *history, struct str bytes);
 
 struct history_view;
@@ -175,11 +191,16 @@ void history_view_free(struct history_view *view);
  * - select_alert: the events with the alert's labels, those that list it, and its outcomes. A
  *   notification lists only its first alerts.
  * - select_name: the events whose labels or group key have this alertname.
+ * - select_incomplete: the events that do not list all of their alerts.
  *
  * The HISTORY_DROPPED events and a few others remain, so the reader must still check each one. Call
  * the functions before reading, or between two passes. The arguments are borrowed for the call. */
 void history_view_select_alert(struct history_view *view, fingerprint fp);
 void history_view_select_name(struct history_view *view, struct str alertname);
+void history_view_select_incomplete(struct history_view *view);
+
+/* Returns the texts that the history had when the view was taken. They belong to the view. */
+const struct history_texts_view *history_view_texts(const struct history_view *view);
 
 /* Decodes the next older event, or returns false at the end. Its strings and labels are
  * allocated in the arena. */

@@ -344,6 +344,23 @@ void api_write_incident(struct json_writer *w, const struct incident_record *rec
     jw_array_end(w);
 }
 
+void api_write_text(struct json_writer *w, const struct history_text_query *recorded,
+                    const struct alert *alert, struct arena *arena)
+{
+    struct history_text text = recorded->text;
+    if (recorded->written_at) {
+        api_write_time(w, STR("capturedAt"), wire_time_from_ms(text.captured_at));
+    } else if (alert) {
+        text.annotations = alert_annotations(alert, arena);
+        text.generator_url = alert->schema->generator_url;
+    } else {
+        return;
+    }
+    api_write_labels(w, STR("annotations"), text.annotations);
+    if (text.generator_url.n)
+        jw_kv(w, STR("generatorURL"), text.generator_url);
+}
+
 /* ---- Omissions ---- */
 
 void api_omissions_add(struct history_omissions *omissions, const struct history_event *event)

@@ -36,6 +36,7 @@ static const struct {
     [HISTORY_JOINED] = { "cluster", "joined" },
     [HISTORY_LEFT] = { "cluster", "left" },
     [HISTORY_MUTED] = { "alert", "muted" },
+    [HISTORY_UNMUTED] = { "alert", "unmuted" },
 };
 
 static const char *const route_kind_suffixes[] = {

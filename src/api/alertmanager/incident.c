@@ -49,6 +49,7 @@ struct member {
     enum severity severity;
     wall_ms began_at; /* Earlier notifications concern another incident. 0 if not known yet. */
     wall_ms resolved_at;
+    const struct history_text_query *text; /* Set for the resolved members that are shown. */
 };
 
 /* The last success and the last failure of one integration. A time is 0 if there was none. */
@@ -321,13 +322,19 @@ static void add_failures(struct incident *incident)
     }
 }
 
+/* Returns the record of a member's last incident, or NULL. */
+static const struct incident_record *last_record_of(const struct incident *incident,
+                                                    const struct member *member)
+{
+    const struct incident_record *record = map64_get(&incident->records.latest, member->fp);
+    return record && record->ended_at && record->ended_at < member->began_at ? NULL : record;
+}
+
 /* Adds the notifications of a member's last incident, and its failures if it has ended. */
 static void add_record(struct incident *incident, const struct member *member)
 {
-    const struct incident_record *record = map64_get(&incident->records.latest, member->fp);
-    if (!record || (record->ended_at && record->ended_at < member->began_at))
-        return;
-    for (size_t i = 0; i < record->deliveries_count; i++) {
+    const struct incident_record *record = last_record_of(incident, member);
+    for (size_t i = 0; record && i < record->deliveries_count; i++) {
         const struct incident_delivery *delivery = &record->deliveries[i];
         struct delivery attempt = { .integration = delivery->to->integration,
                                     .kind = route_kind_of_key(delivery->to->derivation),
@@ -379,6 +386,23 @@ static void read_history(struct incident *incident, struct history_view *history
     history_view_rewind(history);
 }
 
+/* Finds the texts of the resolved members that are shown. The members must be sorted. */
+static void find_texts(struct incident *incident, const struct history_view *history)
+{
+    const size_t shown = min_size(incident->members_count, (size_t)incident->limit);
+    const size_t count = shown - min_size(shown, incident->firing_count);
+    struct history_text_query *queries =
+        arena_alloc_array(incident->listing.arena, count, sizeof *queries);
+    for (size_t i = 0; i < count; i++) {
+        struct member *member = incident->members[incident->firing_count + i];
+        const struct incident_record *record = last_record_of(incident, member);
+        if (record)
+            queries[i] = incident_text_query(record, /*next_began_at=*/INT64_MAX);
+        member->text = &queries[i];
+    }
+    history_texts_find(history_view_texts(history), incident->listing.arena, queries, count);
+}
+
 /* ---- The response ---- */
 
 /* Orders members by state and severity, so that the limits of the response omit the least urgent
@@ -421,6 +445,11 @@ static void write_member(struct listing *listing, const struct member *member)
         api_write_time(w, STR("staleUntil"), wire_time_from_ms(member->row->stale_until));
     if (member->ack)
         jw_kv(w, STR("ackId"), member->ack->silence->id);
+    if (member->text) {
+        if (member->began_at)
+            api_write_time(w, STR("beganAt"), wire_time_from_ms(member->began_at));
+        api_write_text(w, member->text, member->row ? member->row->alert : NULL, &listing->scratch);
+    }
     if (member->row) {
         jw_key(w, STR("alert"));
         listing_write_alert(listing, (uint32_t)(member->row - listing->view->alerts),
@@ -598,7 +627,6 @@ static void on_history(struct api_op *op)
 
     read_history(incident, op->history);
     api_read_incidents(op, &incident->by_fingerprint, &incident->records);
-    history_view_free(op->history);
     add_failures(incident);
 
     /* While a member fires, the resolved ones do not show who knows about the problem. */
@@ -608,6 +636,8 @@ static void on_history(struct api_op *op)
     if (incident->members_count > 1)
         qsort(incident->members, incident->members_count, sizeof *incident->members,
               compare_members);
+    find_texts(incident, op->history);
+    history_view_free(op->history);
 
     api_body_begin(op->user, w);
     jw_object(w);

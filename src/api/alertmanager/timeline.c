@@ -3,9 +3,11 @@
  * that no event lists: those of an Alertmanager peer, and those of a very large group.
  *
  * Consecutive failures or repeats at one destination share an entry. It has no count, because the
- * history omits a retry with an unchanged error. */
+ * history omits a retry with an unchanged error. An event that may concern the alert, but does not
+ * list all of its alerts, gets an entry that says so. */
 #include "api/alertmanager/timeline_int.h"
 
+#include "api/alertmanager/events_int.h"
 #include "base/mem.h"
 
 enum {
@@ -27,6 +29,7 @@ struct timeline_destination {
     const struct destination_name *name;
     wall_ms notified_at;
     bool has_failed;
+    bool has_unlisted;           /* An attempt may have had the alert without listing it. */
     wall_ms recorded_failure_at; /* The first failure according to the events of the record. */
     const char *recorded_error;
 
@@ -190,25 +193,114 @@ static void read_recorded_failures(struct timeline *timeline, const struct histo
     }
 }
 
+static bool is_before_end(const struct timeline *timeline, wall_ms at)
+{
+    return !timeline->ended_at || at <= timeline->ended_at;
+}
+
+/* Returns true if the alert has all labels of the group to which an attempt belongs. */
+static bool is_in_group(const struct timeline *timeline, const struct history_event *event)
+{
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const struct labels group = listing_event_labels(&arena, event);
+    bool has_all = true;
+    for (size_t i = 0; has_all && i < group.n; i++)
+        has_all = str_eq(labels_get(timeline->labels, group.v[i].name), group.v[i].value);
+    arena_deinit(&arena);
+    return has_all;
+}
+
+/* Says once for each destination of the incident that its attempts are not all known. */
+static void add_unlisted_attempt(struct timeline *timeline, const struct history_event *event)
+{
+    const struct destination_name name = { event->receiver, route_derivation_of_key(event->group) };
+    if (!timeline->record || !incident_find(timeline->record, &name))
+        return;
+    struct timeline_destination *to = destination_of(timeline, name);
+    const bool lacks_resolution = !to->entry || strcmp(to->entry->kind, "resolution") != 0;
+    const bool may_concern =
+        is_before_end(timeline, event->at) || (event->resolved > 0 && lacks_resolution);
+    if (to->has_unlisted || !may_concern || !is_in_group(timeline, event))
+        return;
+    to->has_unlisted = true;
+    add_entry(
+        timeline, event->at, "omitted", to->name,
+        arena_printf(timeline->arena,
+                     ": only %zu of the group's %llu alerts are on record for each message, so "
+                     "repeats and the resolution of this one may be missing here",
+                     history_list_count(event), (unsigned long long)event->count));
+}
+
+/* Adds an event that may have had the alert, beyond the end of its list. */
+static void add_unlisted(struct timeline *timeline, const struct history_event *event)
+{
+    if (event->receiver.n)
+        add_unlisted_attempt(timeline, event);
+    else if (event->kind == HISTORY_SILENCED && timeline->began_at &&
+             is_before_end(timeline, event->at))
+        add_entry(timeline, event->at, "omitted", NULL,
+                  arena_printf(timeline->arena,
+                               "it is unknown whether this alert is among the %llu that were "
+                               "acknowledged %.*s",
+                               (unsigned long long)event->count, STR_ARG(event->text)));
+}
+
+/* Adds a firing that follows an end which no flush has found. Consecutive ones share an entry. */
+static void add_refiring(struct timeline *timeline, const struct history_event *event)
+{
+    struct timeline_entry *last = timeline->count ? timeline->entries[timeline->count - 1] : NULL;
+    timeline->refirings_count++;
+    if (last && strcmp(last->kind, "fired again") == 0)
+        last->repeated_at = event->at;
+    else
+        add_entry(timeline, event->at, "fired again", NULL,
+                  STR("the alert had ended, and returned before a flush found that"));
+}
+
+/* Adds an event that has the alert's labels. Two replicas may have recorded the same change. */
+static void add_state(struct timeline *timeline, const struct history_event *event)
+{
+    const wall_ms at = history_happened_at(event);
+    if (event->kind == HISTORY_MUTED) {
+        if (!timeline->is_muted || !str_eq(timeline->muted_by, event->text))
+            timeline->muted_by = add_entry(timeline, at, "muted", NULL, event->text)->text;
+        timeline->is_muted = true;
+    } else if (event->kind == HISTORY_UNMUTED) {
+        if (timeline->is_muted)
+            add_entry(timeline, at, "unmuted", NULL, STR("nothing mutes the alert any more"));
+        timeline->is_muted = false;
+    } else if (event->kind == HISTORY_FIRING) {
+        if (timeline->is_resolved && is_before_end(timeline, at))
+            add_refiring(timeline, event);
+        timeline->is_resolved = false;
+    } else if (event->kind == HISTORY_RESOLVED) {
+        /* The end of the previous incident can be recorded after this one has begun. */
+        timeline->is_resolved = at >= timeline->began_at;
+        timeline->is_muted = false;
+        if (event->at >= timeline->ended_at) {
+            timeline->has_expired = str_eq(event->text, STR(HISTORY_EXPIRED_TEXT));
+            timeline->no_data = arena_str(timeline->arena, event->text);
+        }
+    }
+}
+
 void timeline_add_event(struct timeline *timeline, const struct history_event *event)
 {
-    const bool is_own = event->labels.n && labels_fingerprint(event->labels) == timeline->fp;
     const enum history_part part = history_part_of(event, timeline->fp);
     const bool is_listed = part == HISTORY_PART_FIRING || part == HISTORY_PART_RESOLVED;
 
     if (event->kind == HISTORY_OUTCOME) {
         read_recorded_failures(timeline, event);
-    } else if (is_own && event->kind == HISTORY_MUTED && !str_eq(timeline->muted_by, event->text)) {
-        timeline->muted_by =
-            add_entry(timeline, history_happened_at(event), "muted", NULL, event->text)->text;
-    } else if (is_own && event->kind == HISTORY_RESOLVED && event->at >= timeline->ended_at) {
-        timeline->has_expired = str_eq(event->text, STR(HISTORY_EXPIRED_TEXT));
-        timeline->no_data = arena_str(timeline->arena, event->text);
+    } else if (event->labels.n && labels_fingerprint(event->labels) == timeline->fp) {
+        add_state(timeline, event);
     } else if (is_listed && event->receiver.n) {
         add_attempt(timeline, event, part);
     } else if (is_listed) { /* A silence that lists alerts is an acknowledgement. */
         const char *kind = event->kind == HISTORY_SILENCED ? "acknowledged" : "ack removed";
         add_entry(timeline, event->at, kind, NULL, event->text);
+    } else if (part == HISTORY_PART_UNKNOWN) {
+        add_unlisted(timeline, event);
     }
 }
 
@@ -279,11 +371,17 @@ void timeline_write(struct timeline *timeline, struct json_writer *out)
         add_delivery(timeline, &timeline->record->deliveries[i]);
     mem_sort(timeline->entries, timeline->count, sizeof(struct timeline_entry *), by_time);
 
+    struct str started = STR("the alert began to fire");
+    if (timeline->refirings_count)
+        started = arena_printf(timeline->arena, "%s, and fired %zu times within this incident",
+                               started.p, timeline->refirings_count + 1);
+    if (timeline->began_at)
+        jw_kv_u64(out, STR("firings"), timeline->refirings_count + 1);
+
     jw_key_array(out, STR("timeline"));
     if (timeline->began_at)
-        write_entry(out, (struct timeline_entry){ .at = timeline->began_at,
-                                                  .kind = "started",
-                                                  .text = STR("the alert began to fire") });
+        write_entry(out, (struct timeline_entry){
+                             .at = timeline->began_at, .kind = "started", .text = started });
     for (size_t i = 0; i < timeline->count; i++) {
         if (i < SHOWN_MAX / 2 || timeline->count - i <= SHOWN_MAX / 2)
             write_entry(out, *timeline->entries[i]);

@@ -9,11 +9,14 @@
 struct timeline {
     struct arena *arena; /* Owns all memory of the timeline. */
     fingerprint fp;
+    struct labels labels;
     const struct incident_record *record; /* NULL if this replica has none. */
     wall_ms began_at, ended_at;           /* 0 if unknown. */
     bool has_expired;                     /* No client resent it. An event overrides this. */
 
     struct str no_data, muted_by; /* The texts of the last resolution and muting, if any. */
+    bool is_muted, is_resolved;   /* The state after the events so far. */
+    size_t refirings_count;       /* The times that the alert fired again within the incident. */
     struct timeline_entry **entries;
     size_t count, capacity;
     struct timeline_destination *destinations;
@@ -27,7 +30,8 @@ void timeline_add_event(struct timeline *timeline, const struct history_event *e
 struct incident_delivery timeline_notification(const struct timeline *timeline,
                                                const struct destination_name *to);
 
-/* Completes the timeline from the record, and writes the member `timeline`. Call it once. */
+/* Completes the timeline from the record, and writes the members `timeline` and `firings`. Call it
+ * once. */
 void timeline_write(struct timeline *timeline, struct json_writer *out);
 
 /* Returns why the alert has ended, with a leading space, or "" for an ordinary resolution. */

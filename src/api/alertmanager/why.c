@@ -44,6 +44,7 @@ struct subject {
     wall_ms next_began_at;    /* The start of the following incident, or INT64_MAX. */
     const struct incident_delivery *deciding; /* Decides the outcome. NULL without a record. */
     struct history_omissions omissions;
+    struct history_text_query text; /* Zeroed for a firing alert, and without a record. */
 
     struct labels labels;
     struct str rule_state;   /* Describes the state of the alerting rule. */
@@ -386,6 +387,14 @@ static void find_record(struct why *why, struct subject *subject)
             subject->timeline.ended_at = record->ended_at;
         return;
     }
+}
+
+static void find_text(struct why *why, struct subject *subject, const struct history_view *history)
+{
+    if (subject->firing || !subject->timeline.record)
+        return;
+    subject->text = incident_text_query(subject->timeline.record, subject->next_began_at);
+    history_texts_find(history_view_texts(history), why->listing.arena, &subject->text, 1);
 }
 
 static bool read_event(void *arg, const struct history_event *event)
@@ -862,11 +871,11 @@ static void write_subject(struct why *why, struct subject *subject, struct json_
     buf_reset(&text);
     api_write_labels(out, STR("labels"), subject->labels);
 
-    /* Only the store has annotations, and they belong to the alert's last incident. */
+    /* The annotations in the store belong to the alert's last incident. */
     const struct dispatch_alert_row *row = row_of(why->listing.view, subject->timeline.fp);
-    if (row && subject->next_began_at == INT64_MAX)
-        api_write_labels(out, STR("annotations"),
-                         alert_annotations(row->alert, why->listing.arena));
+    api_write_text(out, &subject->text,
+                   row && subject->next_began_at == INT64_MAX ? row->alert : NULL,
+                   why->listing.arena);
 
     /* A firing alert has an outcome only once it is notified. */
     if (subject->timeline.record && (!subject->firing || subject->deciding->notified_at)) {
@@ -940,11 +949,13 @@ static void on_deliveries(struct api_op *op)
     api_read_incidents(op, &why->by_fingerprint, &why->records);
     for (size_t i = 0; i < why->subjects_count; i++) {
         find_record(why, &why->subjects[i]);
+        find_text(why, &why->subjects[i], op->history);
         why->subjects[i].omissions =
             omissions_of(why, &why->subjects[i], history_view_extent(op->history));
         why->subjects[i].muted_by =
             describe_muting(why, &why->subjects[i], i == 0 ? op->deliveries.inhibited_by : 0);
     }
+    history_view_select_incomplete(op->history);
     history_view_visit(op->history, read_event, why);
     history_view_free(op->history);
 
@@ -977,6 +988,7 @@ static void on_firing_history(struct api_op *op)
     for (struct subject *subject = why->subjects; subject < why->subjects + why->subjects_count;
          subject++) {
         subject->timeline.arena = why->listing.arena;
+        subject->timeline.labels = subject->labels;
         subject->timeline.fp =
             subject->labels.n ? labels_fingerprint(subject->labels) : why->wanted_fp;
         map64_put(&why->by_fingerprint, subject->timeline.fp, subject);

@@ -779,6 +779,7 @@ static bool start(struct alert_thread *thread, struct err *err)
         .retention_ms = process->options->alerting.history_retention_ms,
         .bytes_max = (size_t)process->options->alerting.history_max_bytes,
         .engine = thread->engine,
+        .memory = process->memory,
         .shares_alerts = process->options->cluster.share_alerts,
     };
     if (process->alerts_bytes_max)

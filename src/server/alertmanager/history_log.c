@@ -4,9 +4,11 @@
 
 #include "alert/history/catch_up.h"
 #include "alert/history/files.h"
+#include "alert/history/texts.h"
 #include "base/dropped.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "base/wire/varint.h"
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
@@ -34,9 +36,12 @@
 /* The limit for the events that wait while the directory must not be changed. */
 #define BACKLOG_BYTES_MAX ((size_t)1 << 20)
 
+/* With this much of its author and comment, an acknowledgement of the most alerts fits an event. */
+#define ACK_TEXT_RUNES_MAX 2000
+
 struct history_message {
     struct mailbox_message envelope;
-    struct buf bytes;
+    struct buf bytes, texts;
 };
 struct history_log {
     struct history *history;
@@ -46,6 +51,7 @@ struct history_log {
     struct mailbox *inbox;
     struct loop_thread thread;
     struct arena arena;
+    struct memory_policy *memory;
 
     struct history_catch_up *catch_up;
     struct loop_timer request_timer;
@@ -69,9 +75,11 @@ struct history_log {
     void *send_arg;
 
     struct history_files files; /* The remaining fields belong to the writer thread. */
+    struct history_files text_files;
+    struct history_files fitted_to; /* `files` when the room of text_files was last set. */
     struct alert_engine *engine;
     uint64_t epoch; /* The alert_engine_directory_epoch() for which `files` is valid. */
-    struct buf backlog;
+    struct buf backlog, text_backlog;
     struct loop_timer expire_timer;
     bool failing;
 };
@@ -92,7 +100,13 @@ static void count_unwritten(struct str events)
         dropped_count(DROPPED_HISTORY_EVENT);
 }
 
-static void append_events(struct history_log *log, struct str events)
+static void fit_text_files(struct history_log *log)
+{
+    history_files_fit_texts(&log->text_files, &log->files);
+    log->fitted_to = log->files;
+}
+
+static void append_events(struct history_log *log, struct str events, struct str texts)
 {
     struct err err = { 0 };
     bool ok = history_files_append(&log->files, clock_wall_ms(), events, &err);
@@ -101,6 +115,12 @@ static void append_events(struct history_log *log, struct str events)
     if (!ok)
         count_unwritten(events);
     log->failing = !ok;
+
+    if (log->files.completed_count != log->fitted_to.completed_count ||
+        log->files.volume_bytes != log->fitted_to.volume_bytes)
+        fit_text_files(log);
+    if (!ok || !history_files_append(&log->text_files, clock_wall_ms(), texts, &err))
+        count_unwritten(texts);
 }
 
 /* Returns true if the files may be changed. The first call after a pause writes the backlog. */
@@ -115,32 +135,53 @@ static bool resume_writing(struct history_log *log)
 
     if (!history_files_resume(&log->files, clock_wall_ms()))
         return false;
+    fit_text_files(log);
+    if (!history_files_resume(&log->text_files, clock_wall_ms()))
+        return false;
     log->epoch = epoch;
-    append_events(log, buf_view(&log->backlog));
+    append_events(log, buf_view(&log->backlog), buf_view(&log->text_backlog));
     buf_deinit(&log->backlog);
+    buf_deinit(&log->text_backlog);
     return true;
 }
 
 static void expire_files(void *arg)
 {
     struct history_log *log = arg;
-    if (resume_writing(log))
+    if (resume_writing(log)) {
         history_files_expire(&log->files, clock_wall_ms());
+        fit_text_files(log);
+        history_files_expire(&log->text_files, clock_wall_ms());
+    }
     loop_timer_in(log->loop, &log->expire_timer, EXPIRE_INTERVAL_MS);
+}
+
+static void add_to_backlog(struct buf *backlog, struct str events)
+{
+    if (backlog->n + events.n <= BACKLOG_BYTES_MAX)
+        buf_str(backlog, events);
+    else
+        count_unwritten(events);
+}
+
+static void message_free(struct history_message *message)
+{
+    buf_deinit(&message->bytes);
+    buf_deinit(&message->texts);
+    mem_free(message);
 }
 
 static void write_message(void *arg, struct mailbox_message *m)
 {
     struct history_log *log = arg;
     struct history_message *message = container_of(m, struct history_message, envelope);
-    if (resume_writing(log))
-        append_events(log, buf_view(&message->bytes));
-    else if (log->backlog.n + message->bytes.n <= BACKLOG_BYTES_MAX)
-        buf_str(&log->backlog, buf_view(&message->bytes));
-    else
-        count_unwritten(buf_view(&message->bytes));
-    buf_deinit(&message->bytes);
-    mem_free(message);
+    if (resume_writing(log)) {
+        append_events(log, buf_view(&message->bytes), buf_view(&message->texts));
+    } else {
+        add_to_backlog(&log->backlog, buf_view(&message->bytes));
+        add_to_backlog(&log->text_backlog, buf_view(&message->texts));
+    }
+    message_free(message);
 }
 
 /* ---- events ---- */
@@ -152,27 +193,46 @@ static void broadcast_events(struct history_log *log)
     buf_reset(&log->shared);
 }
 
+static void schedule_flush(struct history_log *log)
+{
+    if (!timer_is_armed(&log->timer.entry))
+        loop_timer_in(log->owner, &log->timer, HISTORY_DELAY_MS);
+}
+
+/* Drops the older texts if lasting memory has reached the level at which the first alerts are
+ * rejected. The files keep them. Dropping the last 1% of the limit would gain nothing, because that
+ * is their size without compression. */
+static void shed_texts(struct history_log *log)
+{
+    struct history_texts *texts = history_texts_of(log->history);
+    if (history_texts_bytes(texts) == 0)
+        return;
+    const struct memory_usage usage = memory_get_usage(log->memory);
+    const uint64_t threshold_bytes = memory_threshold_bytes(MEMORY_MUTED_ALERTS, usage.limit_bytes);
+    if (usage.limit_bytes && usage.used_bytes >= threshold_bytes + usage.transient_bytes)
+        history_texts_shrink(texts, (size_t)(usage.limit_bytes / 100));
+}
+
 /* Broadcasts the new events and passes them to the writer thread. */
 static void flush_events(void *arg)
 {
     struct history_log *log = arg;
     broadcast_events(log);
     history_drop_before(log->history, clock_wall_ms() - log->retention_ms);
+    shed_texts(log);
+    history_texts_step(history_texts_of(log->history), clock_wall_ms());
+
     struct history_message *message = MEM_NEW(struct history_message);
     history_drain(log->history, &message->bytes);
-    if (message->bytes.n && mailbox_post(log->inbox, &message->envelope))
+    history_texts_drain(history_texts_of(log->history), &message->texts);
+    history_log_save_soon(log); /* The renewal of texts may need further steps. */
+    if ((message->bytes.n || message->texts.n) && mailbox_post(log->inbox, &message->envelope))
         return;
 
     /* There is nothing to write, or the writer is stalled and the events stay in memory only. */
     count_unwritten(buf_view(&message->bytes));
-    buf_deinit(&message->bytes);
-    mem_free(message);
-}
-
-static void schedule_flush(struct history_log *log)
-{
-    if (!timer_is_armed(&log->timer.entry))
-        loop_timer_in(log->owner, &log->timer, HISTORY_DELAY_MS);
+    count_unwritten(buf_view(&message->texts));
+    message_free(message);
 }
 
 struct history *history_log_core(struct history_log *log)
@@ -301,6 +361,9 @@ void history_log_alert(struct history_log *log, wall_ms now, const struct alert 
     if (log->retention_ms == 0 || fires == was_firing)
         return;
 
+    if (!fires)
+        dispatch_history_alert_ending(alert_engine_dispatch(log->engine), alert->fp);
+
     arena_reset(&log->arena);
     const wall_ms happened_at = fires ? wire_time_to_ms(alert->starts_at) : ended;
     struct history_event event = { .kind = fires ? HISTORY_FIRING : HISTORY_RESOLVED,
@@ -356,12 +419,13 @@ static void add_ack(struct history_log *log, wall_ms now, const struct ack *ack,
                STR_ARG(ack->silence->created_by));
     if (ack->silence->comment.n)
         buf_printf(&text, ": %.*s", STR_ARG(ack->silence->comment));
+    buf_truncate(&text, utf8_prefix(buf_view(&text), ACK_TEXT_RUNES_MAX).n);
     if (kind == HISTORY_SILENCED) {
         buf_c(&text, ", expires ");
         rfc3339_write_ms(&text, ack->expires_at);
     }
 
-    for (size_t i = 0; i < ack->alerts_count && i < NOTIFY_LISTED_MAX; i++)
+    for (size_t i = 0; i < ack->alerts_count; i++)
         history_list_add(&list, ack_fingerprint(ack, i), /*resolved=*/false);
 
     add_and_share(log, &(struct history_event){ .kind = kind,
@@ -487,7 +551,7 @@ static void stop_loop(void *arg)
 {
     struct history_log *log = arg;
     mailbox_close(log->inbox); /* Closing the inbox writes the events that are still queued. */
-    if (log->backlog.n)
+    if (log->backlog.n || log->text_backlog.n)
         resume_writing(log);
     loop_stop(log->loop);
 }
@@ -505,6 +569,9 @@ struct history_log *history_log_start(struct loop *owner, struct fs *fs,
                                          .dir = options->dir,
                                          .retention_ms = options->retention_ms,
                                          .bytes_max = history_extent(log->history).bytes_max };
+    log->text_files = history_files_for_texts(&log->files);
+    history_texts_set_retention(history_texts_of(log->history), options->retention_ms);
+    log->memory = options->memory;
     log->engine = options->engine;
     log->epoch = alert_engine_directory_epoch(log->engine);
     log->expire_timer = (struct loop_timer){ .fire = expire_files, .arg = log };
@@ -515,10 +582,14 @@ struct history_log *history_log_start(struct loop *owner, struct fs *fs,
 
     if (log->retention_ms) {
         update_volume_bytes(log);
-        if (log->epoch)
+        if (log->epoch) {
             history_files_load(&log->files, clock_wall_ms(), log->history);
-        else
+            fit_text_files(log);
+            history_files_load(&log->text_files, clock_wall_ms(), log->history);
+        } else {
             history_files_read(&log->files, log->history);
+            history_files_read(&log->text_files, log->history);
+        }
         expire_files(log);
     }
     log->catch_up = history_catch_up_new(log->history, clock_wall_ms(), log->retention_ms);
@@ -535,9 +606,9 @@ void history_log_stop(struct history_log *log)
     if (!log)
         return;
     record_dropped(log);
-    loop_timer_stop(log->owner, &log->timer);
     loop_timer_stop(log->owner, &log->request_timer);
     flush_events(log);
+    loop_timer_stop(log->owner, &log->timer);
     loop_thread_stop_by(&log->thread, stop_loop, log);
 
     mailbox_free(log->inbox);
@@ -549,6 +620,7 @@ void history_log_stop(struct history_log *log)
     arena_deinit(&log->arena);
     arena_deinit(&log->names);
     buf_deinit(&log->backlog);
+    buf_deinit(&log->text_backlog);
     buf_deinit(&log->shared);
     buf_deinit(&log->receiver);
     buf_deinit(&log->list);

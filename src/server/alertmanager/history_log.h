@@ -15,6 +15,7 @@
 #include "engine/engine.h"
 #include "io/os/loop.h"
 #include "notify/pipeline/pipeline.h"
+#include "resource/memory_policy.h"
 
 #define HISTORY_DELAY_MS 200
 
@@ -34,6 +35,8 @@ struct history_log_options {
 
     /* Tells the writer thread whether it may change the files, and how much room they have. */
     struct alert_engine *engine;
+
+    struct memory_policy *memory; /* Texts are dropped while memory is short. May be NULL. */
 };
 
 /* Loads the files and starts the writer thread. An unreadable file is logged and skipped, and a

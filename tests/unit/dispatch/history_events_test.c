@@ -128,6 +128,62 @@ static void history_records_once_why_an_alert_is_muted(void **state)
                           .text = "by an inhibition rule, because of Alert on name=c (critical)" });
 }
 
+/* The silence ends at 30s, and the inhibitor fires from 50s to 80s. */
+static void each_cause_of_muting_and_its_end_are_recorded(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_wait = "10s", .group_interval = "30s",
+              .inhibit_rules = CRITICAL_INHIBITS_WARNING);
+    const struct str id = silence_for("name=a", "30s");
+    FIRE("name=a,severity=warning");
+    run_until("50s");
+    FIRE("name=c,severity=critical", .ends_at = "80s");
+    run_until("75s");
+    const struct str second_id = silence_for("name=a", "40s");
+    run_until("200s");
+
+    EXPECT_HISTORY_FROM("0s",
+                        { .at = "10s", .kind = HISTORY_FIRING, .alert = "a", .began_s_ago = 10 },
+                        { .at = "10s",
+                          .kind = HISTORY_MUTED,
+                          .alert = "a",
+                          .text = FORMAT("by silence %.*s of me", STR_ARG(id)) },
+                        { .at = "40s", .kind = HISTORY_UNMUTED, .alert = "a" },
+                        { .at = "70s", .kind = HISTORY_FIRING, .alert = "c", .began_s_ago = 20 },
+                        { .at = "70s",
+                          .kind = HISTORY_MUTED,
+                          .alert = "a",
+                          .text = "by an inhibition rule, because of Alert on name=c (critical)" },
+                        { .at = "100s",
+                          .kind = HISTORY_MUTED,
+                          .alert = "a",
+                          .text = FORMAT("by silence %.*s of me", STR_ARG(second_id)) },
+                        { .at = "100s",
+                          .kind = HISTORY_RESOLVED,
+                          .alert = "c",
+                          .began_s_ago = 20,
+                          .text = HISTORY_EXPIRED_TEXT },
+                        { .at = "130s", .kind = HISTORY_UNMUTED, .alert = "a" });
+}
+
+/* The flushes of the route that is not muted must not end the muting of the other one. */
+static void time_interval_on_one_of_two_routes_is_recorded_once(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_wait = "10s", .group_interval = "30s",
+              .routes = "[{mute_time_intervals: [always], continue: true}, {receiver: secondary}]",
+              .time_intervals = INTERVAL_NAMED_ALWAYS);
+
+    FIRE("name=a");
+    run_until("3m");
+
+    assert_true(history_is_muted_by(history, fingerprint_of("name=a"),
+                                    STR("for primary by the time interval always")));
+    expect_history_from("11s", /*expected=*/NULL, /*count=*/0);
+}
+
 /* The child route is always muted. It inherits the fixture's
  * receiver "primary". */
 static void history_names_the_time_interval_that_mutes_an_alert(void **state)
@@ -248,6 +304,8 @@ int main(void)
         TEST(history_treats_end_over_1_s_after_update_as_alert_expiry),
         TEST(firing_alert_last_recorded_as_resolved_is_recorded_again),
         TEST(history_records_once_why_an_alert_is_muted),
+        TEST(each_cause_of_muting_and_its_end_are_recorded),
+        TEST(time_interval_on_one_of_two_routes_is_recorded_once),
         TEST(history_names_the_time_interval_that_mutes_an_alert),
         TEST(muting_is_dated_from_the_start_of_a_failing_flush),
         TEST(history_records_at_most_1000_muted_alerts_per_flush),

@@ -1129,9 +1129,96 @@ static void malformed_outcome_event_is_rejected(void **state)
     }
 }
 
+/* ---- The text ---- */
+
+static void fire_with_summary(const char *summary, const char *ends_at)
+{
+    const struct label pair = { STR("summary"), str_c(summary) };
+    struct alert_spec spec = FIRING_SPEC("alertname=A", .starts_at = "0s", .ends_at = ends_at);
+    spec.annotations = (struct labels){ &pair, 1 };
+    struct dispatch_alert alert = { .spec = &spec };
+    SEND_EVENT(.kind = DISPATCH_ALERTS, .alerts = &alert, .alerts_count = 1);
+}
+
+static struct history_text_query latest_text(void)
+{
+    struct history_text_query query = incident_text_query(latest_record(), INT64_MAX);
+    struct history_view *view = history_view(history);
+    history_texts_find(history_view_texts(view), &replica.arena, &query, 1);
+    history_view_free(view);
+    return query;
+}
+
+static void expect_summary(const char *summary)
+{
+    ASSERT_STR(labels_get(latest_text().text.annotations, STR("summary")), summary);
+}
+
+/* The flush at 30s sends the second summary, and the third arrives before the response. */
+static void incident_keeps_the_text_of_its_first_notification(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_wait = "30s", .group_interval = "1m", .repeat_interval = "2m");
+    primary_receiver.response_time = "2s";
+    fire_with_summary("began", "10m");
+    run_until("20s");
+    fire_with_summary("sent", "10m");
+    run_until("31s");
+    fire_with_summary("later", "10m");
+    run_until("15m");
+
+    expect_summary("sent");
+}
+
+/* A silence of one minute only postpones the notification, and one of an hour prevents it. */
+static void muted_incident_keeps_its_first_text_unless_notified(void **state)
+{
+    for (int is_notified = 0; is_notified < 2; is_notified++) {
+        enable_history();
+        CONFIGURE(.group_wait = "30s", .group_interval = "1m");
+        silence_for("alertname=A", is_notified ? "1m" : "1h");
+        fire_with_summary("began", "10m");
+        run_until("20s");
+        fire_with_summary("muted", "10m");
+        run_until("40s");
+        fire_with_summary("later", "10m");
+        run_until("15m");
+
+        expect_summary(is_notified ? "later" : "began");
+        tear_down(state);
+        set_up(state);
+    }
+}
+
+/* The incident lasts three times the retention. Its text must be stored as late as its record. */
+static void text_of_a_long_incident_does_not_expire(void **state)
+{
+    (void)state;
+    enable_history();
+    struct history_texts *texts = history_texts_of(history);
+    history_texts_set_retention(texts, to_ms("1h"));
+    CONFIGURE(.group_wait = "30s", .group_interval = "1m", .repeat_interval = "4h");
+    fire_with_summary("began", "3h");
+    run_until("1m");
+    fire_with_summary("later", "3h");
+
+    for (int minute = 2; minute <= 185; minute++) {
+        run_until(FORMAT("%dm", minute));
+        history_texts_step(texts, wire_time_to_ms(wall_now()));
+        assert_true(latest_text().written_at > wire_time_to_ms(wall_now()) - to_ms("1h"));
+    }
+
+    expect_summary("began");
+    assert_true(latest_text().written_at >= unix_ms_at("2h58m"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(incident_keeps_the_text_of_its_first_notification),
+        TEST(muted_incident_keeps_its_first_text_unless_notified),
+        TEST(text_of_a_long_incident_does_not_expire),
         TEST(each_notified_incident_counts_once_despite_repeats),
         TEST(notified_outcome_has_its_times_in_history_and_metrics),
         TEST(incident_between_two_flushes_ends_early),

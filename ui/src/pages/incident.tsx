@@ -27,6 +27,11 @@ export interface Member {
   staleUntil?: string;
   ackId?: string;
   alert?: Alert; // absent if only the history has the alert
+
+  // Only for a resolved member. The annotations and the URL are those of its incident's record.
+  beganAt?: string;
+  annotations?: Labels;
+  generatorURL?: string;
 }
 interface Delivery {
   integration: string;
@@ -57,6 +62,9 @@ const ESCALATION_TEXTS = {
 };
 const DELIVERIES_SHOWN = 3;
 const SILENCES_SHOWN = 2;
+
+export const annotationsOf = (member: Member) =>
+  member.annotations ?? member.alert?.annotations ?? {};
 
 export const knownCount = ({ counts }: Incident) =>
   Object.values(counts).reduce((sum, count) => sum + count) - counts.unknown;
@@ -208,7 +216,7 @@ export function IncidentCard({
   children: ComponentChildren;
 }) {
   const lead = incident.members[0];
-  const annotations = lead.alert?.annotations ?? {};
+  const annotations = annotationsOf(lead);
   const runbook = runbookOf(annotations);
   const others = knownCount(incident) - 1;
   const isFiring = firingCount(incident) > 0;

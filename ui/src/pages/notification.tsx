@@ -30,11 +30,13 @@ import {
   IncidentCard,
   type Member,
   MemberState,
+  annotationsOf,
   firingCount,
   knownCount,
 } from "./incident";
 import { SilenceDialog } from "./silence";
-import { type IsLocal, SourceLink, useIsLocal } from "./source";
+import { type IsLocal, type Source, SourceLink, useIsLocal } from "./source";
+import { TimelineCard } from "./why";
 
 const MEMBERS_PAGE = 50;
 
@@ -46,6 +48,10 @@ function selectionOf(place: Place): URLSearchParams {
     if (value) selection.set(name, value);
   }
   return selection;
+}
+
+function sourceOf({ alert, labels, beganAt, resolvedAt, generatorURL }: Member): Source {
+  return alert ?? { labels, generatorURL, startsAt: beganAt ?? resolvedAt! };
 }
 
 const unacknowledgedCount = (incident: Incident) =>
@@ -80,10 +86,7 @@ export default function NotificationPage({ place, session }: { place: Place; ses
   const live = useTocsinApi<Incident>(
     isComplete ? `incident?${selection}&limit=${MEMBERS_PAGE}` : null,
   );
-  const isLocal = useIsLocal(
-    live.data?.members.flatMap((member) => member.alert ?? []) ?? [],
-    session,
-  );
+  const isLocal = useIsLocal(live.data?.members.map(sourceOf) ?? [], session);
   const setForm = (form: string | null) => navigate(withParams(place, { form }), true);
   const notified = selection.get("alerts")?.split(",");
   const listLink = (incident?: Incident) => {
@@ -121,6 +124,12 @@ export default function NotificationPage({ place, session }: { place: Place; ses
           </IfMaySilence>
           <Limitation incident={incident} />
         </IncidentCard>
+        {firingCount(incident) === 0 && (
+          <TimelineCard
+            fingerprint={members[0].fingerprint}
+            title={members.length > 1 ? `Timeline of ${alertText(members[0].labels)}` : "Timeline"}
+          />
+        )}
         <h2>{notified ? "Alerts" : "Current and past alerts"}</h2>
         {members.map((member) => (
           <MemberCard
@@ -216,7 +225,7 @@ function MemberCard({
   isLocal: IsLocal;
   isNew: boolean;
 }) {
-  const annotations = member.alert?.annotations ?? {};
+  const annotations = annotationsOf(member);
   return (
     <article class={member.state === "active" ? "card member" : "card member handled"}>
       <h3>
@@ -229,7 +238,7 @@ function MemberCard({
         </span>
         {isNew && <span class="count">not in the message</span>}
         <AnnotationLinks annotations={annotations} />
-        {member.alert && <SourceLink alert={member.alert} isLocal={isLocal} />}
+        <SourceLink alert={sourceOf(member)} isLocal={isLocal} />
       </p>
       {textsOf(annotations).map((text) => (
         <div class="description">

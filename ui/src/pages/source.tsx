@@ -11,15 +11,17 @@ import type { Alert, RuleGroup, Session } from "../types";
 
 const RULE_NAMES_MAX = 50;
 
-export type IsLocal = (alert: Alert) => boolean;
+/* What a link needs of an alert. The record of a past incident has it too. */
+export type Source = Pick<Alert, "labels" | "startsAt" | "generatorURL">;
+export type IsLocal = (alert: Source) => boolean;
 
-const generatorParams = (alert: Alert) => new URLSearchParams(alert.generatorURL?.split("?")[1]);
-const expressionOf = (alert: Alert) => generatorParams(alert).get("g0.expr");
-const pointsHere = (alert: Alert) =>
+const generatorParams = (alert: Source) => new URLSearchParams(alert.generatorURL?.split("?")[1]);
+const expressionOf = (alert: Source) => generatorParams(alert).get("g0.expr");
+const pointsHere = (alert: Source) =>
   alert.generatorURL?.split("?")[0].replace(/[^/]*$/, "") === absoluteUrl(".");
 
 /* Returns a function that reports whether the expression of one of `alerts` can be evaluated here. */
-export function useIsLocal(alerts: Alert[], session: Session): IsLocal {
+export function useIsLocal(alerts: Source[], session: Session): IsLocal {
   const names = [
     ...new Set(
       alerts
@@ -64,7 +66,7 @@ export function AlertGraph({ alerts, isLocal }: { alerts: Alert[]; isLocal: IsLo
 }
 
 /* Links to the alert's source. An expression opens as a graph around the time at which the alert started. */
-export function SourceLink({ alert, isLocal }: { alert: Alert; isLocal: IsLocal }) {
+export function SourceLink({ alert, isLocal }: { alert: Source; isLocal: IsLocal }) {
   if (!alert.generatorURL?.startsWith("http")) return null;
   if (!expressionOf(alert)) return <ExternalLink href={alert.generatorURL}>Source</ExternalLink>;
 

@@ -4,18 +4,19 @@ import { useTocsinApi } from "../api";
 import { filterOf, filterParams, formatFilter } from "../matchers";
 import { alertText } from "../naming";
 import {
+  AnnotationLinks,
   Empty,
-  ExternalLink,
   LabelList,
+  LinkedText,
   Loaded,
   ServerText,
   Time,
-  runbookOf,
-  summaryOf,
+  textsOf,
 } from "../parts";
 import { type Place, navigate, labelsLink, withParams } from "../router";
 import type { Labels, Matcher } from "../types";
 import { FilterBox } from "./alerts";
+import { SourceLink } from "./source";
 
 interface Step {
   step: string;
@@ -28,6 +29,8 @@ export interface Why {
   summary: string;
   labels: Labels;
   annotations?: Labels;
+  generatorURL?: string;
+  incident?: { beganAt: string };
   steps: Step[];
   timeline: { at: string; event: string; text: string }[];
   warnings?: string[];
@@ -45,28 +48,70 @@ export const Warnings = ({ warnings = [] }: { warnings?: string[] }) =>
     </p>
   ) : null;
 
-/* Lists what happened to an incident, below the alert's summary and runbook. */
-export function IncidentTimeline({ why }: { why: Why }) {
-  const summary = summaryOf(why.annotations ?? {});
-  const runbook = runbookOf(why.annotations ?? {});
+/* Shows the text of an incident with its links, or says that it is no longer known. */
+function IncidentText({ why }: { why: Why }) {
+  const { annotations, generatorURL, labels, timeline } = why;
+  if (!annotations)
+    return why.incident ? <p class="dim">No text of this incident is on record.</p> : null;
   return (
     <>
-      {(summary || runbook) && (
-        <p>
-          {summary} {runbook && <ExternalLink href={runbook.trim()}>Runbook</ExternalLink>}
-        </p>
-      )}
-      <ol class="incident-timeline" aria-label="Timeline">
-        {why.timeline.map(({ at, event, text }) => (
-          <li data-event={event}>
-            <Time at={at} seconds /> <b>{event}</b>{" "}
-            <span>
-              <ServerText text={text} />
-            </span>
-          </li>
-        ))}
-      </ol>
+      {textsOf(annotations).map((text) => (
+        <div class="description">
+          <LinkedText text={text} />
+        </div>
+      ))}
+      <p class="incident-links">
+        <AnnotationLinks annotations={annotations} />
+        {timeline.length > 0 && (
+          <SourceLink
+            alert={{ labels, generatorURL, startsAt: timeline[0].at }}
+            isLocal={() => false}
+          />
+        )}
+      </p>
     </>
+  );
+}
+
+function Entries({ why }: { why: Why }) {
+  return (
+    <ol class="incident-timeline" aria-label="Timeline">
+      {why.timeline.map(({ at, event, text }) => (
+        <li data-event={event}>
+          <Time at={at} seconds /> <b>{event}</b>{" "}
+          <span>
+            <ServerText text={text} />
+          </span>
+        </li>
+      ))}
+    </ol>
+  );
+}
+
+/* Lists what happened to an incident, below its text. */
+export const IncidentTimeline = ({ why }: { why: Why }) => (
+  <>
+    <IncidentText why={why} />
+    <Entries why={why} />
+  </>
+);
+
+/* Shows the timeline of an alert's last incident, on a page that already has its text. */
+export function TimelineCard({ fingerprint, title }: { fingerprint: string; title: string }) {
+  const live = useTocsinApi<Why[]>("why?fingerprint=" + fingerprint);
+  return (
+    <article class="card">
+      <h2>{title}</h2>
+      <Loaded live={live}>
+        {([why]) => (
+          <>
+            {!why.annotations && <IncidentText why={why} />}
+            <Entries why={why} />
+            <Warnings warnings={why.warnings} />
+          </>
+        )}
+      </Loaded>
+    </article>
   );
 }
 

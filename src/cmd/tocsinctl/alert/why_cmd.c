@@ -120,14 +120,28 @@ static void print_annotation(struct ctl *ctl, const char *title, struct str valu
         print_line(ctl, arena_printf(ctl->arena, "%s: %.*s", title, STR_ARG(str_trim(value))));
 }
 
-/* Prints the alert's summary and runbook, and a line for each entry of its timeline. */
-static void print_timeline(struct ctl *ctl, const json_t *explanation)
+/* Returns the annotation `name`, or else the annotation `other`. */
+static struct str annotation_of(const json_t *explanation, const char *name, const char *other)
 {
     const json_t *annotations = js_at(explanation, "annotations");
-    const struct str runbook = js_str(annotations, "runbook_url");
-    print_annotation(ctl, "Summary", js_str(annotations, "summary"));
-    print_annotation(ctl, "Runbook", runbook.n ? runbook : js_str(annotations, "runbook"));
+    return js_str(annotations, js_str(annotations, name).n ? name : other);
+}
 
+/* Prints the text of the incident and its links. */
+static void print_text(struct ctl *ctl, const json_t *explanation)
+{
+    print_annotation(ctl, "Summary", annotation_of(explanation, "summary", "title"));
+    print_annotation(ctl, "Description", annotation_of(explanation, "description", "message"));
+    print_annotation(ctl, "Runbook", annotation_of(explanation, "runbook_url", "runbook"));
+    print_annotation(ctl, "Dashboard", annotation_of(explanation, "dashboard_url", "dashboard"));
+    print_annotation(ctl, "Source", js_str(explanation, "generatorURL"));
+    if (js_at(explanation, "incident") && !js_at(explanation, "annotations"))
+        buf_c(&ctl->out, "No text of this incident is on record.\n");
+}
+
+/* Prints a line for each entry of the timeline. */
+static void print_timeline(struct ctl *ctl, const json_t *explanation)
+{
     const json_t *timeline = js_at(explanation, "timeline");
     struct str last_day = STR_EMPTY;
     for (size_t i = 0; i < json_array_size(timeline); i++) {
@@ -174,6 +188,7 @@ static void print_explanation(struct ctl *ctl, const json_t *all, const json_t *
                                                 STR_ARG(js_str(step, "step")),
                                                 STR_ARG(js_str(step, "text"))));
     }
+    print_text(ctl, explanation);
     print_timeline(ctl, explanation);
 
     const json_t *warnings = js_at(explanation, "warnings");
@@ -231,12 +246,13 @@ const struct command alert_why_command = {
     .values_bytes = sizeof(struct why_flags),
     FLAGS(alert_why_flags),
     ARGS(alert_why_args),
-    .help = "Explain why an alert was or was not notified.\n\n"
-            "For a firing alert, the output shows its route and group, what mutes it, and the last "
-            "result of each integration. The alert's other incidents follow, and then the "
-            "timeline of this one: muting, failures, notifications, acknowledgements and its end. "
-            "If no alert has had the labels, the output shows "
-            "how one would be routed.\n\n" MATCHER_SYNTAX,
+    .help =
+        "Explain why an alert was or was not notified.\n\n"
+        "For a firing alert, the output shows its route and group, what mutes it, and the last "
+        "result of each integration. The alert's other incidents follow, and then the text and the "
+        "timeline of this one: muting, failures, notifications, acknowledgements and its end. "
+        "If no alert has had the labels, the output shows "
+        "how one would be routed.\n\n" MATCHER_SYNTAX,
     .examples = "% alert why DiskFull instance=db1\n"
                 "% alert why DiskFull --time=2030-01-31T03:15:00Z",
 };
