@@ -108,6 +108,13 @@ static inline const struct matchers *silence_selector(const struct silence *sile
     return silence->during.n ? &silence->unmarked : &silence->sets[set];
 }
 
+/* Returns the author for use in a sentence. The API accepts an empty one, as Alertmanager does. The
+ * result is static or belongs to the silence. */
+static inline struct str silence_author(const struct silence *silence)
+{
+    return str_trim(silence->created_by).n ? silence->created_by : STR("an unnamed author");
+}
+
 /* Returns true if the silence matches the labels, whatever its state and its time interval. */
 bool silence_matches(const struct silence *silence, struct labels labels);
 

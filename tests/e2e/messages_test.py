@@ -257,6 +257,33 @@ def test_message_names_the_alert_that_joined_or_resolved():
     assert server.stop() == 0
 
 
+def test_message_names_the_responder_of_an_acknowledged_alert():
+    services = Services()
+    plain = Services()
+    servers = [
+        start(STYLE + ROUTE + services.fill(RECEIVERS)),
+        start(ROUTE + plain.fill(RECEIVERS)),
+    ]
+    for server, receivers in zip(servers, (services, plain)):
+        post_alerts(server.port, alert("Down", {"host": "db1"}))
+        receivers.wait("db1")
+        [first] = get_json(server.port, "/api/v2/alerts")
+        ack = {"fingerprints": [first["fingerprint"]], "createdBy": "annika " + MARKUP}
+        assert call(server.port, "POST", "/api/v2/tocsin/acks", ack).status == 200
+        post_alerts(server.port, alert("Down", {"host": "db2"}))
+
+    messages = services.wait("1 of 2 firing alerts is acknowledged by annika")
+    check_acceptable(messages)
+    assert len(services.smtp.mails) == 2
+    assert re.search(r" until 20\S+ \d\d:\d\d UTC\.$", messages["webhook"]["tocsin"]["reason"])
+    assert "• host=db1 · acknowledged by annika" in messages["plain"]["text"]
+    assert "host=db1</b> &middot; acknowledged by annika" in messages["email"]["html"]
+    assert "• New: host=db2\n" in messages["plain"]["text"]
+
+    wait_for("the default message", lambda: "db2" in plain.latest["plain"])
+    assert "annika" not in str(plain.latest)
+
+
 @pytest.mark.parametrize(
     "count, text",
     [(1, MARKUP), (1, "<"), (20, MARKUP), (5000, "🔥.")],

@@ -24,6 +24,11 @@ static const struct render_alert *next_alert(struct arena *arena, struct str *in
     struct render_alert *alert = ARENA_NEW(arena, struct render_alert);
     alert->status = pairs[0].value.n % 2 ? STR("resolved") : STR("firing");
     alert->is_change = pairs[1].value.n % 2;
+    if (pairs[0].value.n % 2 == 0 && pairs[3].value.n % 2) {
+        struct notification_ack *ack = ARENA_NEW(arena, struct notification_ack);
+        ack->responder = pairs[3].value;
+        alert->ack = ack;
+    }
     alert->fingerprint = STR("0123456789abcdef");
     alert->labels = (struct labels){ pairs, 1 };
     alert->annotations = (struct labels){ pairs + 1, ARRAY_LEN(names) - 1 };

@@ -932,6 +932,24 @@ static bool is_change(const struct delivery *delivery, const struct nflog_entry 
     return item->resolved == was_firing;
 }
 
+/* Returns a copy of the acknowledgement of a firing alert in the notification's arena, or NULL. */
+static const struct notification_ack *copy_ack(const struct stage_call *call,
+                                               struct notification *notification,
+                                               const struct alert_slot *slot)
+{
+    enum { RESPONDER_BYTES_MAX = 128 }; /* More than a message shows. */
+    const struct ack *ack =
+        ack_index_find_slot(silencer_acks(call->notifier->silencer), slot, call->wall);
+    if (!ack)
+        return NULL;
+
+    struct notification_ack *copy = ARENA_NEW(&notification->arena, struct notification_ack);
+    copy->responder = arena_str(&notification->arena,
+                                str_sub(silence_author(ack->silence), 0, RESPONDER_BYTES_MAX));
+    copy->expires_at = ack->expires_at;
+    return copy;
+}
+
 /* Adds up to BUILD_SLICE alerts to the notification, which is not shared yet. Returns true when it
  * is complete. */
 static bool build_notification(struct stage_call *call, struct delivery *delivery,
@@ -959,6 +977,7 @@ static bool build_notification(struct stage_call *call, struct delivery *deliver
         *item = (struct notification_alert){
             .alert = alert_retain(resolved ? alert->end.value : alert->slot->value),
             .ends_at = resolved ? alert->end.at : alert->slot->ends_at,
+            .ack = resolved ? NULL : copy_ack(call, notification, alert->slot),
             .resolved = resolved,
         };
         item->is_change = is_change(delivery, entry, item);

@@ -22,6 +22,9 @@
 /* A route can group by all labels, which would fill the title. */
 #define TITLE_GROUP_LABELS_MAX 3
 
+#define RESPONDERS_MAX 3
+#define TIME_LAYOUT    STR("2006-01-02 15:04 UTC")
+
 /* ---- Texts ---- */
 
 /* Appends the text as valid UTF-8. Newlines become `newline`, and other control characters become
@@ -322,8 +325,54 @@ static struct str description_text(struct arena *arena, const struct survey *sur
     return str_trim(arena_str_take(arena, &text));
 }
 
-static struct str reason_text(struct arena *arena, const struct notification_origin *origin)
+/* Appends a sentence such as "1 of 2 firing alerts is acknowledged by ann until 2030-01-31 07:15
+ * UTC.", unless no alert is acknowledged. It also counts the alerts that the list omits. */
+static void append_responders(struct arena *arena, struct buf *text, const struct render_data *data,
+                              const struct survey *survey)
 {
+    struct str names[RESPONDERS_MAX];
+    size_t count = 0, names_count = 0;
+    bool has_more_names = false, ends_differ = false;
+    struct go_time first_end = { 0 };
+    for (size_t i = 0; i < data->alerts_count; i++) {
+        const struct notification_ack *ack = survey->ranked[i].alert->ack;
+        if (!ack)
+            continue;
+        ends_differ |= count > 0 && wire_time_cmp(ack->expires_at, first_end.t) != 0;
+        if (count == 0 || wire_time_cmp(ack->expires_at, first_end.t) < 0)
+            first_end.t = ack->expires_at;
+        count++;
+
+        if (str_among(names, names_count, ack->responder))
+            continue;
+        if (names_count < RESPONDERS_MAX)
+            names[names_count++] = ack->responder;
+        else
+            has_more_names = true;
+    }
+    if (count == 0)
+        return;
+
+    if (count == survey->firing_count)
+        buf_c(text, "Acknowledged by ");
+    else
+        buf_printf(text, "%zu of %zu firing alerts %s acknowledged by ", count,
+                   survey->firing_count, count == 1 ? "is" : "are");
+    for (size_t i = 0; i < names_count; i++) {
+        if (i > 0)
+            buf_c(text, i + 1 == names_count && !has_more_names ? " and " : ", ");
+        buf_str(text, short_line(arena, names[i], TITLE_VALUE_MAX));
+    }
+    buf_c(text, has_more_names ? " and others" : "");
+    buf_c(text, ends_differ ? " until at least " : " until ");
+    go_time_format(text, TIME_LAYOUT, &first_end);
+    buf_byte(text, '.');
+}
+
+static struct str reason_text(struct arena *arena, const struct render_data *data,
+                              const struct survey *survey)
+{
+    const struct notification_origin *origin = &data->origin;
     struct buf text = { 0 };
     if (origin->step > 0) {
         const struct str from = clean_text(arena, origin->escalated_from, ' ');
@@ -337,11 +386,13 @@ static struct str reason_text(struct arena *arena, const struct notification_ori
         const struct str from = clean_text(arena, origin->failed_receiver, ' ');
         buf_printf(&text, "Fallback: delivery to %.*s ", STR_ARG(from));
         if (origin->failure.cause)
-            buf_printf(&text, "failed (%s: %s).", origin->failure.integration,
+            buf_printf(&text, "failed (%s: %s). ", origin->failure.integration,
                        origin->failure.cause);
         else
-            buf_c(&text, "did not succeed in time.");
+            buf_c(&text, "did not succeed in time. ");
     }
+
+    append_responders(arena, &text, data, survey);
     return str_trim(arena_str_take(arena, &text));
 }
 
@@ -352,7 +403,7 @@ static struct str period_text(struct arena *arena, const struct render_data *dat
     const struct go_time time = { .t = has_firing ? survey->first_start : survey->last_end };
     struct buf text = { 0 };
     buf_c(&text, has_firing ? "Started " : "Ended ");
-    go_time_format(&text, STR("2006-01-02 15:04 UTC"), &time);
+    go_time_format(&text, TIME_LAYOUT, &time);
     if (has_firing && survey->firing_count < data->alerts_count)
         buf_printf(&text, "; %zu resolved", data->alerts_count - survey->firing_count);
     return arena_str_take(arena, &text);
@@ -396,6 +447,10 @@ static void add_alerts(struct arena *arena, struct message *message, const struc
         struct message_alert item = { .is_resolved = !is_firing(alert),
                                       .is_change = alert->is_change };
         name_listed_alert(arena, &item, alert->labels, data->common_labels);
+        if (alert->ack) {
+            const struct str name = short_line(arena, alert->ack->responder, TITLE_VALUE_MAX);
+            item.acknowledged = arena_printf(arena, "acknowledged by %.*s", STR_ARG(name));
+        }
         if (details_size > MESSAGE_SIZE_MAX) {
             item.labels = STR_EMPTY;
         } else {
@@ -440,7 +495,7 @@ const struct message *message_build(struct arena *arena, const struct render_dat
         message_title(arena, MESSAGE_PLAIN, message->status, message->subject, MESSAGE_TITLE_MAX);
     message->description = description_text(arena, &survey, message->title);
     if (message->is_firing)
-        message->reason = reason_text(arena, &data->origin);
+        message->reason = reason_text(arena, data, &survey);
     if (data->substitute_reason.n > 0) {
         const struct str parts[] = { message->reason, STR(" "), data->substitute_reason };
         message->reason = str_trim(arena_concat(arena, parts, ARRAY_LEN(parts)));
@@ -489,6 +544,7 @@ struct tval message_template_value(struct arena *arena, const struct message *fu
     for (size_t i = 0; i < message->alerts_count; i++) {
         const struct message_alert *item = &message->alerts[i];
         const struct tval_entry alert[] = {
+            { STR("Acknowledged"), text_value(item->acknowledged) },
             { STR("Annotations"), text_value(item->annotations) },
             { STR("Description"), text_value(item->description) },
             { STR("Labels"), text_value(item->labels) },

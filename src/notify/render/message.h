@@ -23,6 +23,7 @@ struct message_alert {
     bool is_resolved, is_change;
     struct str name;   /* The alert name and the first labels, without what all alerts share. */
     struct str labels; /* The other labels in which it differs. */
+    struct str acknowledged; /* Such as "acknowledged by ann". */
     struct str summary, description, annotations, runbook_url;
 };
 
@@ -35,7 +36,7 @@ struct message {
     struct str change;  /* Such as "New: Down on db3 and 2 more", or empty if no alert is marked. */
     struct str subject; /* The kind of change, the name and the summary. */
     struct str title;   /* "[status] subject", within MESSAGE_TITLE_MAX. */
-    struct str reason;  /* Explains an escalation, a fallback or a substitute. It may be empty. */
+    struct str reason;  /* Escalation, fallback, responders and substitute. It may be empty. */
     struct str description, labels; /* What all alerts have in common. */
     struct str annotations;         /* The common ones that no other part shows, one per line. */
     struct str period;              /* When the alerts started or ended. */

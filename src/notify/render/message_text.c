@@ -133,6 +133,7 @@ static void add_alert_details(struct fitter *fitter, struct message_alert *alert
 {
     const size_t markup_size = size_of(fitter, SEPARATOR), before = fitter->left;
     const struct part parts[] = {
+        { .shown = &alert->acknowledged, .markup_size = markup_size },
         { .shown = &alert->summary, .markup_size = markup_size },
         { .shown = &alert->description, .markup_size = markup_size },
         { .shown = &alert->runbook_url, .markup_size = markup_size, .link_label = STR("Runbook") },
@@ -236,8 +237,8 @@ static void write_links(struct buf *out, enum message_format format, const struc
 static void write_alert(struct buf *out, enum message_format format,
                         const struct message_alert *alert)
 {
-    const struct str texts[] = { alert->name, alert->summary, alert->description,
-                                 alert->annotations, alert->labels };
+    const struct str texts[] = { alert->name,        alert->acknowledged, alert->summary,
+                                 alert->description, alert->annotations,  alert->labels };
     const char *separator = "";
     buf_c(out, alert_marker(alert));
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {

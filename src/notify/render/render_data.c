@@ -536,6 +536,7 @@ static void alert_from(struct arena *arena, const struct notification_alert *not
         .ends_offset_s = notified->resolved ? alert->ends_offset_s : 0,
         .generator_url = alert->schema->generator_url,
         .fingerprint = arena_str_take(arena, &fp),
+        .ack = notified->ack,
         .is_change = notified->is_change,
     };
 }

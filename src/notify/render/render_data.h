@@ -25,7 +25,8 @@ struct render_alert {
     int32_t starts_offset_s, ends_offset_s;
     const struct zone *local_zone; /* Applies to the times that have its offset. May be NULL. */
     struct str generator_url, fingerprint;
-    bool is_change; /* See struct notification_alert. */
+    const struct notification_ack *ack; /* For actionable messages only. May be NULL. */
+    bool is_change;                     /* See struct notification_alert. */
 };
 struct render_data {
     struct str receiver; /* Regex metacharacters are escaped. */

@@ -24,7 +24,14 @@ enum {
     ALERT_ENDS_OFFSET,
     ALERT_FIELDS
 };
-enum { ITEM_ENDS_AT = 2, ITEM_RESOLVED, ITEM_IS_CHANGE, ITEM_FIELDS };
+enum {
+    ITEM_ENDS_AT = 2,
+    ITEM_RESOLVED,
+    ITEM_IS_CHANGE,
+    ITEM_RESPONDER,
+    ITEM_ACK_EXPIRES_AT,
+    ITEM_FIELDS
+};
 enum {
     ORIGIN_STEP = 1,
     ORIGIN_AFTER,
@@ -246,8 +253,22 @@ static void write_alerts(struct buf *out, const struct notification *notificatio
         write_time(out, ITEM_ENDS_AT, item->ends_at);
         pb_write_bool(out, ITEM_RESOLVED, item->resolved);
         pb_write_bool(out, ITEM_IS_CHANGE, item->is_change);
+        if (item->ack) {
+            pb_write_str(out, ITEM_RESPONDER, item->ack->responder);
+            write_time(out, ITEM_ACK_EXPIRES_AT, item->ack->expires_at);
+        }
         pb_end(out, mark);
     }
+}
+
+static const struct notification_ack *read_ack(struct arena *arena, const struct pb_field *item)
+{
+    if (item[ITEM_RESPONDER].bytes.n == 0)
+        return NULL;
+    struct notification_ack *ack = ARENA_NEW(arena, struct notification_ack);
+    ack->responder = arena_str(arena, item[ITEM_RESPONDER].bytes);
+    ack->expires_at = read_time(item[ITEM_ACK_EXPIRES_AT].bytes);
+    return ack;
 }
 
 static void read_alerts(struct str message, const struct map64 *alerts,
@@ -264,6 +285,7 @@ static void read_alerts(struct str message, const struct map64 *alerts,
         items[notification->alerts_count++] = (struct notification_alert){
             .alert = alert_retain(map64_get(alerts, pb_u64(&fields[FIELD_ID]))),
             .ends_at = read_time(fields[ITEM_ENDS_AT].bytes),
+            .ack = read_ack(&notification->arena, fields),
             .resolved = pb_bool(&fields[ITEM_RESOLVED]),
             .is_change = pb_bool(&fields[ITEM_IS_CHANGE]),
         };
