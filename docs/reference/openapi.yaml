@@ -86,6 +86,9 @@ paths:
                       receiver: {type: string}
                       step: {type: integer}
                       at: {$ref: "#/components/schemas/Time"}
+                  nextNotificationAt:
+                    $ref: "#/components/schemas/Time"
+                    description: An estimate, if the alerts keep firing and nobody acts. Absent if they are muted or in more than 500 groups.
                   truncated: {type: boolean, description: The selection was too large to examine completely.}
         "400": {$ref: "#/components/responses/Error"}
 
@@ -250,19 +253,20 @@ paths:
         "404": {$ref: "#/components/responses/Error"}
   /acks:
     post:
-      summary: Acknowledge firing alerts.
-      description: Fingerprints that are not firing are ignored. DELETE /api/v2/silence/{id} removes the acknowledgement.
+      summary: Acknowledge firing alerts, or change the end of an acknowledgement.
+      description: Give either fingerprints or id. Fingerprints that are not firing are ignored. DELETE /api/v2/silence/{id} removes the acknowledgement.
       requestBody:
         required: true
         content:
           application/json:
             schema:
               type: object
-              required: [fingerprints]
               properties:
                 fingerprints: {type: array, minItems: 1, maxItems: 5000, items: {$ref: "#/components/schemas/ID"}}
+                id: {type: string, description: The acknowledgement that gets a new end and author. It keeps its ID.}
+                duration: {type: string, description: "Counts from now, such as 4h. --alerts.ack-max-age is its limit and its default."}
                 createdBy: {type: string, description: Required unless an authenticating proxy names the user.}
-                comment: {type: string}
+                comment: {type: string, description: A change without it keeps the comment.}
       responses:
         "200":
           description: The acknowledgement is in effect. It is also on disk, unless the response has a warning.
@@ -279,9 +283,11 @@ paths:
                   id: {type: string}
                   alerts: {type: integer, description: The number of alerts covered.}
                   expiresAt: {$ref: "#/components/schemas/Time"}
+                  limited: {type: boolean, description: Present if the duration was reduced to the limit.}
         "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
         "409":
-          description: None of the alerts is firing.
+          description: None of the alerts is firing, or the acknowledgement has ended.
           content:
             application/json:
               schema: {type: string}
@@ -732,6 +738,7 @@ paths:
                   alerts: {type: boolean, description: The Alertmanager component runs.}
                   metrics: {type: boolean, description: The Prometheus component runs.}
                   shadow: {type: boolean, description: Present if the server is a shadow.}
+                  ackMaxAgeMs: {type: integer, description: The longest duration of an acknowledgement. Present if alerts is true.}
                   version: {type: string}
                   user: {type: [string, "null"]}
                   roles:
@@ -1051,6 +1058,7 @@ components:
               text: {type: string}
               route: {type: integer, description: An index into the response of /routes.}
               beganAt: {$ref: "#/components/schemas/Time", description: The start of an earlier or later incident.}
+              expiresAt: {$ref: "#/components/schemas/Time", description: The end of the acknowledgement.}
 
     Route:
       type: object

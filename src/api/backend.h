@@ -93,6 +93,7 @@ struct api_node { /* The status of one replica. */
 struct api_nflog_entry { /* The notification log entry for one integration of a group. */
     struct str key, integration;
     struct last_attempt last; /* out */
+    wall_ms logged_at;        /* out: the time of the last notification, or 0. */
     bool has_alert;           /* out: the last notification included the alert as firing. */
     bool is_unresolved;       /* out: only an earlier one did, and no resolution has followed. */
 };

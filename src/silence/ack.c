@@ -117,7 +117,10 @@ bool ack_check_submitted(const struct silence_spec *spec, struct wire_time now, 
 
     if (wire_time_cmp(created_at, wire_time_add_ms(now, SKEW_MS)) > 0)
         return err_set(err, ERR_INVALID, "annotation " ANNOTATION_CREATED " is in the future");
-    return wire_time_cmp(expires_at, wire_time_add_ms(created_at, max_age_ms)) <= 0 ||
+
+    /* The limit of an extended acknowledgement counts from its extension. */
+    const struct wire_time since = wire_time_cmp(created_at, now) > 0 ? created_at : now;
+    return wire_time_cmp(expires_at, wire_time_add_ms(since, max_age_ms)) <= 0 ||
            err_set(err, ERR_INVALID,
                    "annotation " ANNOTATION_EXPIRES
                    " is later than TOCSIN_ALERTS_ACK_MAX_AGE permits");
@@ -161,10 +164,7 @@ fingerprint ack_fingerprint(const struct ack *ack, size_t i)
     return fp;
 }
 
-/* Returns the start time of the i-th acknowledged incident. Records from earlier versions have no
- * start times. For those, it returns the creation time of the acknowledgement, which then covers an
- * incident that was in progress at that time. */
-static wall_ms incident_start(const struct ack *ack, size_t i)
+wall_ms ack_incident_start(const struct ack *ack, size_t i)
 {
     uint64_t start;
     if (ack->starts.n && parse_item(ack->starts, i, &start))
@@ -172,18 +172,16 @@ static wall_ms incident_start(const struct ack *ack, size_t i)
     return wire_time_to_ms(ack->created_at);
 }
 
-/* Returns true if the entry acknowledges this incident.
- *
- * The start time usually comes from the sender, so it is equal on all replicas and identifies the
+/* The start time usually comes from the sender, so it is equal on all replicas and identifies the
  * incident. If the sender omits it, each replica assigns a different one. The entry therefore also
  * matches if no incident of the alert has been closed since the entry's start time, and this
  * incident began no later than the acknowledgement was created. */
-static bool names_incident(struct ack_entry entry, struct alert_period incident)
+bool ack_names_incident(wall_ms starts_at, struct wire_time created_at,
+                        struct alert_period incident)
 {
-    if (incident.began_at == entry.starts_at)
+    if (incident.began_at == starts_at)
         return true;
-    return incident.closed_at < entry.starts_at &&
-           incident.began_at <= wire_time_to_ms(entry.ack->created_at);
+    return incident.closed_at < starts_at && incident.began_at <= wire_time_to_ms(created_at);
 }
 
 /* Orders the acknowledgement that expires last first. */
@@ -216,7 +214,7 @@ static void list_insert(struct ack_index *index, const struct ack *ack, size_t p
         map64_put(&index->lists, fp, list);
     }
     memmove(list->v + at + 1, list->v + at, (list->n - at - 1) * sizeof *list->v);
-    list->v[at] = (struct ack_entry){ ack, incident_start(ack, position) };
+    list->v[at] = (struct ack_entry){ ack, ack_incident_start(ack, position) };
 }
 
 static void list_remove(struct ack_index *index, fingerprint fp, const struct ack *ack)
@@ -308,7 +306,8 @@ const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp,
         if (silence_state_at(ack->silence, now) != SILENCE_ACTIVE)
             continue;
 
-        if (wire_time_cmp(now, ack->expires_at) < 0 && names_incident(list->v[i], incident))
+        if (wire_time_cmp(now, ack->expires_at) < 0 &&
+            ack_names_incident(list->v[i].starts_at, ack->created_at, incident))
             return ack;
     }
     return NULL;

@@ -6,6 +6,10 @@
  * that finds an alert resolved closes its incident, so the record does not cover the alert's next
  * incident (alert_reports_ack_period()).
  *
+ * A client changes the end by updating the record under its ID, so there is no time without
+ * coverage and no second record. The update keeps the creation time and the start times, and thus
+ * cannot cover another incident.
+ *
  * Coverage only suppresses repeats and escalation steps. An acknowledged alert is not muted, so
  * first notifications, resolved notifications and inhibition are unaffected.
  *
@@ -59,12 +63,23 @@ bool ack_is_marker_set(const struct matchers *set);
 struct str ack_submitted_alerts(const struct silence_spec *spec);
 
 /* Checks a silence that a client submits, such as an imported one. If it is an acknowledgement, it
- * must not be created after now or expire more than max_age_ms later. Fails with ERR_INVALID. */
+ * must not be created after now or expire more than max_age_ms after now. Fails with
+ * ERR_INVALID. */
 MUST_CHECK bool ack_check_submitted(const struct silence_spec *spec, struct wire_time now,
                                     int64_t max_age_ms, struct err *err);
 
 /* Returns the fingerprint at position i, which must be less than ack->alerts_count. */
 fingerprint ack_fingerprint(const struct ack *ack, size_t i);
+
+/* Returns the start time of the incident at position i. Records from earlier versions have no start
+ * times. For those, it returns the creation time of the acknowledgement, which then covers an
+ * incident that was in progress at that time. */
+wall_ms ack_incident_start(const struct ack *ack, size_t i);
+
+/* Returns true if an acknowledgement that was created at created_at, and lists starts_at for an
+ * alert, names this incident of the alert. */
+bool ack_names_incident(wall_ms starts_at, struct wire_time created_at,
+                        struct alert_period incident);
 
 /* An index from fingerprints to the acknowledgements that list them. One thread at a time may use
  * it. Of the acknowledgements of one alert, it keeps the ACK_OVERLAP_MAX that expire last. If all

@@ -2,6 +2,7 @@
 
 The absence of a repeat is checked through tocsin_notification_repeats_skipped_total, which grows at each flush that would have sent one."""
 
+import datetime
 import http.client
 import json
 import time
@@ -17,8 +18,10 @@ from harness import (
     call,
     get_json,
     post_alerts,
+    post_silence,
     run,
     samples,
+    silence,
     wait_for,
 )
 
@@ -159,6 +162,107 @@ def test_acknowledgement_ends_at_the_maximum_age():
         "the acknowledgement to expire", lambda: acknowledged(server) == 0, deadline=30, every=0.1
     )
     expect_repeats(sink)
+
+
+def seconds(text):
+    return datetime.datetime.fromisoformat(text).timestamp()
+
+
+def hours_left(server):
+    """Returns the remaining hours of each active acknowledgement, by its ID."""
+    return {
+        record["id"]: round((seconds(record["endsAt"]) - time.time()) / 3600, 1)
+        for record in get_json(server.port, "/api/v2/silences")
+        if record["status"]["state"] == "active"
+    }
+
+
+def test_tocsinctl_ack_changes_the_end_of_an_earlier_acknowledgement():
+    server = Server(ACK_CONFIG % Sink().url)
+    post_alerts(server.port, alert("A", NAMESPACE), alert("B", NAMESPACE))
+    [first] = acknowledge(server, "namespace=x")
+    assert hours_left(server) == {first: 4}
+    assert acknowledge(server, "namespace=x", "--duration=30m") == [first]
+    assert hours_left(server) == {first: 0.5}
+    _, _, err = ctl_ack(server, "namespace=x", "--duration=2d")
+    assert "reduced --duration" in err and hours_left(server) == {first: 24}
+
+    # Only the alert that has joined needs a new record.
+    post_alerts(server.port, alert("C", NAMESPACE))
+    changed, second = acknowledge(server, "namespace=x", "--duration=2h")
+    assert changed == first and hours_left(server) == {first: 2, second: 2}
+
+    # B is not selected, so its acknowledgement keeps its end.
+    code, _, err = ctl_ack(server, "A", "--duration=1h")
+    assert code == 0 and f"{first} ends later and still applies" in err
+    assert hours_left(server)[first] == 2
+    assert "must be positive" in ctl_ack(server, "A", "--duration=0s")[2]
+
+
+def test_extension_does_not_cover_the_next_incident():
+    sink = Sink()
+    server = Server(ACK_CONFIG % sink.url)
+    post_alerts(server.port, alert("A", NAMESPACE), alert("B", NAMESPACE))
+    wait_for("the notification", lambda: any(len(n["alerts"]) == 2 for n in sink.bodies()))
+    [ack_id] = acknowledge(server, "namespace=x")
+    post_alerts(server.port, alert("B", NAMESPACE, ends=time.time()))
+    wait_for("the resolution", lambda: "resolved" in str(sink.bodies()[-1]["alerts"]))
+    post_alerts(server.port, alert("B", NAMESPACE))
+
+    change = {"id": ack_id, "createdBy": "bob", "duration": "8h"}
+    assert json.loads(call(server.port, "POST", "/api/v2/tocsin/acks", change).body)["alerts"] == 1
+    assert acknowledged(server) == 1
+    why = lambda name: str(get_json(server.port, f"/api/v2/tocsin/why?filter=alertname%3D{name}"))
+    wait_for("the event", lambda: "changed by bob" in why("A"))
+    assert "bob" not in why("B")
+
+
+def test_next_notification_is_sent_when_it_was_announced():
+    """The step falls due during the acknowledgement, so the receiver is notified again at the first
+    flush after its end. Without a step, that takes until repeat_interval has passed."""
+    sink = Sink()
+    server = Server(f"""
+route:
+  receiver: pager
+  group_by: [alertname]
+  group_wait: 0s
+  group_interval: 1s
+  routes: [{{matchers: [alertname=Stepped], escalation: [{{after: 4s, receiver: manager}}]}}]
+receivers: [{{name: pager, webhook_configs: [{{url: "{sink.url}"}}]}}, {{name: manager}}]
+""")
+
+    def due(name):
+        incident = get_json(server.port, f"/api/v2/tocsin/incident?filter=alertname%3D{name}")
+        return seconds(incident["nextNotificationAt"])
+
+    started = time.time()
+    post_alerts(server.port, alert("Stepped"), alert("Plain"))
+    wait_for("both notifications", lambda: len(sink.bodies()) == 2, every=0.05)
+    [ack_id] = acknowledge(server, "alertname=~.+", "--duration=7s")
+    end = seconds(get_json(server.port, f"/api/v2/silence/{ack_id}")["endsAt"])
+    assert due("Stepped") == pytest.approx(end, abs=1.1)
+    assert due("Plain") == pytest.approx(started + 4 * 3600, abs=60)
+
+    wait_for("the step to be postponed", lambda: time.time() > end - 2)
+    assert due("Stepped") == pytest.approx(end, abs=1.1)
+    wait_for("the notification", lambda: len(sink.bodies()) == 3)
+    assert time.time() >= end and sink.bodies()[2]["groupLabels"] == {"alertname": "Stepped"}
+
+
+def test_silence_without_an_author_is_described_in_whole_sentences():
+    """Alertmanager accepts an empty createdBy."""
+    server = Server(ACK_CONFIG % Sink().url)
+    post_silence(server.port, {**silence({"alertname": "A"}), "createdBy": ""})
+    post_alerts(server.port, alert("A"))
+
+    def explained():
+        [explanation] = get_json(server.port, "/api/v2/tocsin/why?filter=alertname%3DA")
+        return "an unnamed author" in str(explanation["timeline"]) and explanation
+
+    assert "by an unnamed author" in wait_for("the muting", explained)["summary"]
+    assert "by an unnamed author" in str(
+        get_json(server.port, "/api/v2/tocsin/events?kind=silence")
+    )
 
 
 def test_acknowledgement_is_replicated_and_survives_a_crash():

@@ -229,7 +229,7 @@ def test_tocsinctl_lists_alert_as_acknowledged():
     post_alerts(s.port, alert("Seen"), alert("Unseen"))
     assert ctl([s], "alert", "ack", "Seen", "-a", "ann")[0] == 0
     states = {row[0]: row[-1] for row in table_of(s, "alert", "list", "-v")}
-    assert states == {"Seen": "acknowledged", "Unseen": "active"}
+    assert states["Seen"].startswith("acknowledged, ends 2") and states["Unseen"] == "active"
 
 
 def test_heartbeat_pinged_by_get_or_form_is_listed_as_ok():

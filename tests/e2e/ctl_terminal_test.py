@@ -348,7 +348,7 @@ def response_to(method, path, query):
         "/receivers": [{"name": "tickets"}, {"name": "on-call"}],
         "/silences": silences() if method == "GET" else {"silenceID": SILENCE},
         "/silence/" + SILENCE: silences()[0],
-        "/tocsin/acks": {"id": ACK, "alerts": 1, "expiresAt": at(24)},
+        "/tocsin/acks": {"id": ACK, "alerts": 1, "expiresAt": at(4)},
         "/tocsin/cluster": {"replicas": [{**members[0], "version": "0.1.0"}, members[1]]},
         "/tocsin/history": {"incidents": [] if is_unknown_receiver else incidents()},
         "/tocsin/heartbeats": [

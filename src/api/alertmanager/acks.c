@@ -1,8 +1,11 @@
-/* POST /api/v2/tocsin/acks creates an acknowledgement (silence/ack.h).
+/* POST /api/v2/tocsin/acks creates an acknowledgement (silence/ack.h), or changes its end.
  *
  * The client names the alerts by fingerprint, so it acknowledges only alerts that it has seen. The
  * handler fetches the current alerts, drops the fingerprints that are not firing, and stores the
- * rest as a silence. It responds once the journal has the record, as for any other silence. */
+ * rest as a silence. It responds once the journal has the record, as for any other silence.
+ *
+ * With an ID instead of fingerprints, the handler first fetches that acknowledgement, and then
+ * updates it in place. The client becomes its author. */
 #include "api/alertmanager/acks.h"
 
 #include "api/alertmanager/silence_scope.h"
@@ -11,6 +14,7 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "base/num.h"
+#include "model/duration.h"
 #include "silence/ack.h"
 
 #include <stdlib.h>
@@ -18,6 +22,12 @@
 struct ack_call {
     struct ack_request request;
     struct ack_spec spec;
+    size_t firing_count; /* The alerts of spec that it covers now. */
+
+    /* The parts of the stored acknowledgement that a change keeps. */
+    fingerprint *alerts;
+    wall_ms *starts;
+    struct wire_time silence_starts_at;
 };
 
 static bool read_fingerprints(struct json_reader *reader, struct ack_request *request)
@@ -40,6 +50,15 @@ static bool read_fingerprints(struct json_reader *reader, struct ack_request *re
     return true;
 }
 
+static bool read_duration(struct json_reader *reader, int64_t *duration_ms)
+{
+    struct str text;
+    if (!jr_str(reader, &text))
+        return false;
+    return (duration_parse(text, duration_ms, &(struct err){ 0 }) && *duration_ms > 0) ||
+           jr_fail(reader, "expected a positive duration, such as 30m or 4h");
+}
+
 bool ack_request_parse(struct arena *arena, struct str body, struct ack_request *request,
                        struct err *err)
 {
@@ -56,16 +75,22 @@ bool ack_request_parse(struct arena *arena, struct str body, struct ack_request 
     while (jr_member(&reader, &key)) {
         if (str_eq(key, STR("fingerprints")))
             read_fingerprints(&reader, request);
+        else if (str_eq(key, STR("id")))
+            jr_str(&reader, &request->id);
+        else if (str_eq(key, STR("duration")))
+            read_duration(&reader, &request->duration_ms);
         else if (str_eq(key, STR("createdBy")))
             jr_str(&reader, &request->created_by);
         else if (str_eq(key, STR("comment")))
-            jr_str(&reader, &request->comment);
+            request->has_comment = jr_str(&reader, &request->comment);
         else
             jr_skip(&reader);
     }
     if (!jr_finish(&reader, err))
         return false;
-    if (request->alerts_count == 0)
+    if (request->id.n && request->alerts_count > 0)
+        return err_set(err, ERR_INVALID, "id: cannot be combined with fingerprints");
+    if (request->id.n == 0 && request->alerts_count == 0)
         return err_set(err, ERR_INVALID, "fingerprints: at least one is required");
 
     qsort(request->alerts, request->alerts_count, sizeof *request->alerts, mem_compare_u64);
@@ -90,8 +115,10 @@ static void on_stored(struct api_op *op)
     api_body_begin(call, &writer);
     jw_object(&writer);
     jw_kv(&writer, STR("id"), str_of(op->silence.stored_id, SILENCE_ID_TEXT));
-    jw_kv_u64(&writer, STR("alerts"), state->spec.alerts_count);
+    jw_kv_u64(&writer, STR("alerts"), state->firing_count);
     api_write_time(&writer, STR("expiresAt"), state->spec.expires_at);
+    if (state->request.duration_ms > call->api->ack_max_age_ms)
+        jw_kv_bool(&writer, STR("limited"), true);
     jw_object_end(&writer);
     api_body_end(call);
 }
@@ -100,6 +127,14 @@ static void on_stored(struct api_op *op)
 static bool is_firing(const struct dispatch_alert_row *row, struct wire_time now)
 {
     return row->stale || wire_time_cmp(row->ends_at, now) > 0;
+}
+
+static struct wire_time expiry_of(const struct api_call *call, const struct ack_request *request,
+                                  struct wire_time now)
+{
+    const int64_t max_ms = call->api->ack_max_age_ms;
+    return wire_time_add_ms(now,
+                            request->duration_ms ? min_i64(request->duration_ms, max_ms) : max_ms);
 }
 
 /* Stores an acknowledgement for those of the requested alerts that are firing. */
@@ -140,17 +175,114 @@ static void on_alerts(struct api_op *op)
         return;
     }
 
+    state->firing_count = count;
     state->spec = (struct ack_spec){
         .alerts = firing,
         .starts = starts,
         .alerts_count = count,
         .created_at = op->now,
-        .expires_at = wire_time_add_ms(op->now, call->api->ack_max_age_ms),
+        .expires_at = expiry_of(call, request, op->now),
         .created_by = request->created_by,
         .comment = request->comment,
     };
     op->silence.spec = ack_encode(call->req->arena, &state->spec);
     api_submit(call, API_SILENCE_SET, on_stored);
+}
+
+/* Stores the new version of an acknowledgement. It leaves out the alerts that have begun another
+ * incident, so that the history does not report the change for those. */
+static void on_alerts_of_change(struct api_op *op)
+{
+    struct api_call *call = op->user;
+    struct ack_call *state = op->state;
+    struct ack_spec *spec = &state->spec;
+    if (!api_op_ok(op, 500, /*end=*/NULL))
+        return;
+
+    struct map64 rows = { 0 };
+    for (size_t i = 0; op->view && i < op->view->alerts_count; i++)
+        map64_put(&rows, op->view->alerts[i].alert->fp, &op->view->alerts[i]);
+
+    const struct access_scopes scopes = access_scopes_of(&call->access, call->req->arena);
+    bool is_permitted = true;
+    size_t kept = 0;
+    for (size_t i = 0; i < spec->alerts_count; i++) {
+        const struct dispatch_alert_row *row = map64_get(&rows, state->alerts[i]);
+        if (row && is_firing(row, op->now)) {
+            if (!ack_names_incident(state->starts[i], spec->created_at, row->ack_period))
+                continue;
+            state->firing_count++;
+        }
+        is_permitted = is_permitted && (!row || silence_scope_permits_alert(&scopes, row->alert));
+        state->alerts[kept] = state->alerts[i];
+        state->starts[kept++] = state->starts[i];
+    }
+    map64_deinit(&rows);
+    dispatch_view_release(op->view);
+    if (!is_permitted) {
+        silence_scope_respond_denied(call, "id: an acknowledged alert is outside the scope");
+        return;
+    }
+    if (state->firing_count == 0) {
+        api_respond_string(call, 409, STR("id: the acknowledged alerts have resolved"));
+        return;
+    }
+
+    spec->alerts_count = kept;
+    spec->expires_at = expiry_of(call, &state->request, op->now);
+    op->silence.spec = ack_encode(call->req->arena, spec);
+    op->silence.spec.id = state->request.id;
+    op->silence.spec.starts_at = state->silence_starts_at;
+    api_submit(call, API_SILENCE_SET, on_stored);
+}
+
+/* Copies the parts of a stored acknowledgement that a change keeps. */
+static void copy_ack(struct arena *arena, const struct ack *ack, struct ack_call *state)
+{
+    const struct ack_request *request = &state->request;
+    state->alerts = arena_alloc_array(arena, ack->alerts_count, sizeof *state->alerts);
+    state->starts = arena_alloc_array(arena, ack->alerts_count, sizeof *state->starts);
+    for (size_t i = 0; i < ack->alerts_count; i++) {
+        state->alerts[i] = ack_fingerprint(ack, i);
+        state->starts[i] = ack_incident_start(ack, i);
+    }
+
+    state->silence_starts_at = ack->silence->starts_at;
+    state->spec = (struct ack_spec){
+        .alerts = state->alerts,
+        .starts = state->starts,
+        .alerts_count = ack->alerts_count,
+        .created_at = ack->created_at,
+        .created_by = request->created_by,
+        .comment =
+            request->has_comment ? request->comment : arena_str(arena, ack->silence->comment),
+    };
+}
+
+static void on_stored_ack(struct api_op *op)
+{
+    struct api_call *call = op->user;
+    const bool is_unknown = !op->ok && op->err.code == ERR_NOT_FOUND;
+    if (!is_unknown && !api_op_ok(op, 500, /*end=*/NULL))
+        return;
+
+    const struct silence *silence = is_unknown ? NULL : op->silence.found;
+    struct ack ack;
+    const bool is_ack = silence && ack_decode(silence, &ack) && silence->sets_count == 1 &&
+                        ack_is_marker_set(silence->sets);
+    const bool is_active = is_ack && silence_state_at(silence, op->now) == SILENCE_ACTIVE &&
+                           wire_time_cmp(op->now, ack.expires_at) < 0;
+    if (is_active)
+        copy_ack(call->req->arena, &ack, op->state);
+    if (silence)
+        silence_release(silence);
+
+    if (is_active)
+        api_submit(call, API_GROUPS, on_alerts_of_change);
+    else if (is_ack)
+        api_respond_string(call, 409, STR("id: the acknowledgement has already ended"));
+    else
+        api_respond_string(call, 404, STR("id: no acknowledgement has this ID"));
 }
 
 static void audit_request(struct api_call *call, const struct ack_request *request)
@@ -161,6 +293,7 @@ static void audit_request(struct api_call *call, const struct ack_request *reque
         fingerprint_write(&list, request->alerts[i]);
     }
     api_audit_detail(call, "comment", request->comment);
+    api_audit_detail(call, "previous_id", request->id);
     api_audit_detail(call, "fingerprints", arena_str_take(call->req->arena, &list));
 }
 
@@ -183,5 +316,9 @@ void api_post_acks(struct api_call *call)
     }
 
     call->op.state = state;
-    api_submit(call, API_GROUPS, on_alerts);
+    call->op.silence.id = state->request.id;
+    if (state->request.id.n)
+        api_submit(call, API_SILENCE_GET, on_stored_ack);
+    else
+        api_submit(call, API_GROUPS, on_alerts);
 }

@@ -9,12 +9,16 @@
 struct ack_request {
     fingerprint *alerts; /* in ascending order */
     size_t alerts_count;
+    struct str id;       /* of the acknowledgement to change; empty for a new one */
+    int64_t duration_ms; /* 0 if it is not given */
     struct str created_by, comment;
+    bool has_comment;
 };
 
-/* Parses a JSON object with the members fingerprints, createdBy and comment. Only fingerprints is
- * required here; it must have 1 to ACK_ALERTS_MAX elements. The result borrows from body and
- * arena. On failure, err names the invalid member. May be called on any thread. */
+/* Parses a JSON object with the members fingerprints, id, duration, createdBy and comment. Only one
+ * of the first two is required here, and fingerprints must have 1 to ACK_ALERTS_MAX elements. The
+ * result borrows from body and arena. On failure, err names the invalid member. May be called on
+ * any thread. */
 MUST_CHECK bool ack_request_parse(struct arena *arena, struct str body, struct ack_request *request,
                                   struct err *err);
 

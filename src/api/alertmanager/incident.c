@@ -1,5 +1,5 @@
 /* GET /api/v2/tocsin/incident reports what became of a set of alerts: the state of each, the
- * integrations that were notified, and the next escalation step.
+ * integrations that were notified, the next escalation step and the next notification.
  *
  * The parameters alerts, filter, receiver and group select the alerts, which this file calls
  * members. receiver and group also match escalation steps and fallbacks, so that the link in any
@@ -12,6 +12,7 @@
 #include "api/alertmanager/incident.h"
 
 #include "api/alertmanager/deliveries_int.h"
+#include "api/alertmanager/forecast_int.h"
 #include "api/alertmanager/silence_proposal_int.h"
 #include "api/alertmanager/silence_scope.h"
 #include "base/map.h"
@@ -67,6 +68,7 @@ struct incident {
     uint64_t wanted_group; /* A value of 0 matches any group. */
     int64_t limit;
     struct ack_index *acks;
+    struct forecast *forecast;
     uint32_t *route_indexes; /* Space for the result of route_tree_match(). */
 
     struct member **members;
@@ -648,6 +650,9 @@ static void on_history(struct api_op *op)
     write_acks(incident, w);
     write_deliveries(incident, w);
     write_escalation(incident, w);
+    const wall_ms next_notification = forecast_next(incident->forecast);
+    if (next_notification)
+        api_write_time(w, STR("nextNotificationAt"), wire_time_from_ms(next_notification));
     jw_kv_bool(w, STR("truncated"), incident->is_truncated);
     jw_object_end(w);
     incident_end(incident);
@@ -689,6 +694,8 @@ static void on_silences(struct api_op *op)
 
     op->deliveries.alert_routes = incident->lookups;
     op->deliveries.alert_routes_count = incident->lookups_count;
+    incident->forecast = forecast_begin(&incident->listing, incident->acks,
+                                        &incident->by_fingerprint, &op->deliveries);
     api_submit(op->user, API_ATTEMPTS, on_attempts);
 }
 

@@ -103,3 +103,24 @@ bool listing_search_matches(const struct api_call *call, struct str search, stru
     }
     return true;
 }
+
+void listing_ask_for_log(const struct listing *listing, struct api_alert_route *lookup)
+{
+    const struct notify_receiver *receiver =
+        &listing->view->receivers->v[lookup->route->receiver_index];
+    struct arena *arena = listing->arena;
+    struct buf key = { 0 };
+    route_group_key_write(&key, lookup->route, lookup->group);
+    lookup->group_key = arena_str_take(arena, &key);
+    lookup->logged = arena_alloc_array(arena, receiver->n, sizeof *lookup->logged);
+    lookup->logged_count = receiver->n;
+
+    for (size_t i = 0; i < receiver->n; i++) {
+        nflog_key_write(&key, lookup->group_key,
+                        &(struct nflog_receiver){ receiver->name, str_c(receiver->v[i].name),
+                                                  receiver->v[i].idx });
+        lookup->logged[i].key = arena_str_take(arena, &key);
+        lookup->logged[i].integration = arena_printf(arena, "%.*s/%s[%u]", STR_ARG(receiver->name),
+                                                     receiver->v[i].name, receiver->v[i].idx);
+    }
+}

@@ -150,4 +150,8 @@ struct labels listing_event_labels(struct arena *arena, const struct history_eve
 /* Appends the alert counts of an event, such as " for 3 alerts (1 resolved)". */
 void listing_event_counts(struct buf *out, const struct history_event *event);
 
+/* Makes a lookup, whose route and group are set, also ask for the notification log entry of each
+ * integration. The listing must have its view, and its arena owns the keys. */
+void listing_ask_for_log(const struct listing *listing, struct api_alert_route *lookup);
+
 #endif

@@ -1,5 +1,5 @@
-/* GET /api/v2/tocsin/session returns the running components, the authenticated user and the user's
- * roles and scopes. */
+/* GET /api/v2/tocsin/session returns the running components, the limit of an acknowledgement, the
+ * authenticated user and the user's roles and scopes. */
 #include "api/api.h"
 #include "io/auth/auth.h"
 
@@ -35,6 +35,8 @@ void api_get_session(struct api_call *call)
     jw_kv_bool(&w, STR("metrics"), call->v1 != NULL);
     if (call->api && call->api->write_shadow_report)
         jw_kv_bool(&w, STR("shadow"), true);
+    if (call->api)
+        jw_kv_i64(&w, STR("ackMaxAgeMs"), call->api->ack_max_age_ms);
     jw_kv(&w, STR("version"), STR(TOCSIN_VERSION));
     jw_key(&w, STR("user"));
     if (user.n)

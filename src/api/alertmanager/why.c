@@ -13,6 +13,7 @@
 #include "alert/naming.h"
 #include "api/alertmanager/deliveries_int.h"
 #include "api/alertmanager/events_int.h"
+#include "api/alertmanager/forecast_int.h"
 #include "api/alertmanager/timeline_int.h"
 #include "api/alertmanager/why_int.h"
 #include "api/time_param.h"
@@ -50,6 +51,8 @@ struct subject {
     struct str rule_state;   /* Describes the state of the alerting rule. */
     struct str muted_by;     /* Describes the silences and inhibitions that mute it now. */
     struct str acknowledged; /* see describe_ack() */
+    struct wire_time ack_expires_at;
+    struct forecast *forecast; /* Set if it is acknowledged. */
     struct route_path *paths;
     size_t paths_count;
 };
@@ -101,16 +104,16 @@ static void write_silence(struct buf *text, const struct why *why, const struct 
     }
 
     buf_printf(text, "%ssilence %.*s by %.*s, \"%.*s\", ", text->n ? ", " : "",
-               STR_ARG(silence->id), STR_ARG(silence->created_by), STR_ARG(silence->comment));
+               STR_ARG(silence->id), STR_ARG(silence_author(silence)), STR_ARG(silence->comment));
     if (silence->during.n)
         buf_printf(text, "during the time interval %.*s ", STR_ARG(silence->during));
     append_time(text, "until ", until);
 }
 
-/* Describes the acknowledgement that covers the subject. Returns an empty string if there is
- * none. */
+/* Describes the acknowledgement that covers the subject, and sets its ack_expires_at. Returns an
+ * empty string if there is none. */
 static struct str describe_ack(struct why *why, const struct ack_index *acks,
-                               const struct subject *subject)
+                               struct subject *subject)
 {
     const struct ack *ack = subject->firing
                                 ? ack_index_find(acks, subject->firing->alert->fp,
@@ -119,8 +122,9 @@ static struct str describe_ack(struct why *why, const struct ack_index *acks,
     if (!ack)
         return STR_EMPTY;
 
+    subject->ack_expires_at = ack->expires_at;
     struct buf text = { 0 };
-    buf_printf(&text, "by %.*s (%.*s)", STR_ARG(ack->silence->created_by),
+    buf_printf(&text, "by %.*s (%.*s)", STR_ARG(silence_author(ack->silence)),
                STR_ARG(ack->silence->id));
     if (ack->silence->comment.n)
         buf_printf(&text, ", \"%.*s\"", STR_ARG(ack->silence->comment));
@@ -242,31 +246,14 @@ static void find_subjects(const struct api_call *call, struct why *why)
 static void route_path_init(struct why *why, struct route_path *path, const struct route *route,
                             struct labels labels)
 {
-    const struct notify_receiver *receiver =
-        &why->listing.view->receivers->v[route->receiver_index];
-    struct arena *arena = why->listing.arena;
-    struct buf key = { 0 };
-    path->lookup =
-        (struct api_alert_route){ .alert = labels_nflog_hash(labels),
-                                  .fp = labels_fingerprint(labels),
-                                  .route = route,
-                                  .group = route_group_labels(arena, route, labels),
-                                  .logged = arena_alloc_array(arena, receiver->n,
-                                                              sizeof(struct api_nflog_entry)),
-                                  .logged_count = receiver->n };
-
-    route_group_key_write(&key, route, path->lookup.group);
-    path->lookup.group_key = arena_str_take(why->listing.arena, &key);
+    path->lookup = (struct api_alert_route){
+        .alert = labels_nflog_hash(labels),
+        .fp = labels_fingerprint(labels),
+        .route = route,
+        .group = route_group_labels(why->listing.arena, route, labels),
+    };
+    listing_ask_for_log(&why->listing, &path->lookup);
     path->muted_by_interval = describe_time_intervals(why, route);
-
-    for (size_t i = 0; i < receiver->n; i++) {
-        nflog_key_write(&key, path->lookup.group_key,
-                        &(struct nflog_receiver){ receiver->name, str_c(receiver->v[i].name),
-                                                  receiver->v[i].idx });
-        path->lookup.logged[i].key = arena_str_take(why->listing.arena, &key);
-        path->lookup.logged[i].integration = arena_printf(
-            arena, "%.*s/%s[%u]", STR_ARG(receiver->name), receiver->v[i].name, receiver->v[i].idx);
-    }
 }
 
 static void find_routes(struct why *why, struct subject *subject)
@@ -655,6 +642,11 @@ static void write_summary(struct why *why, const struct subject *subject, struct
                    "The alert is acknowledged %.*s. Its group is not repeated while all of its "
                    "firing alerts are acknowledged. ",
                    STR_ARG(subject->acknowledged));
+    const wall_ms next_notification = subject->forecast ? forecast_next(subject->forecast) : 0;
+    if (next_notification) {
+        append_time(text, "The next notification is due at ", next_notification);
+        buf_c(text, ". ");
+    }
     if (subject->rule_state.n)
         buf_printf(text, "The alerting rule %.*s. ", STR_ARG(subject->rule_state));
     if (!shows_routing(why, subject))
@@ -813,7 +805,9 @@ static void write_routing(struct why *why, const struct subject *subject, struct
     write_step(out, "muted by", subject->muted_by.n ? STOPS : PASSES, text);
     if (subject->acknowledged.n) {
         buf_str(text, subject->acknowledged);
-        write_step(out, "ack", INFORMATIONAL, text);
+        step_begin(out, "ack", INFORMATIONAL, text);
+        api_write_time(out, STR("expiresAt"), subject->ack_expires_at);
+        jw_object_end(out);
     }
 
     for (size_t i = 0; i < subject->paths_count; i++)
@@ -998,6 +992,15 @@ static void on_firing_history(struct api_op *op)
         for (size_t i = 0; i < subject->paths_count; i++)
             op->deliveries.alert_routes[op->deliveries.alert_routes_count++] =
                 &subject->paths[i].lookup;
+    }
+    for (size_t i = 0; i < why->subjects_count; i++) {
+        struct subject *subject = &why->subjects[i];
+        if (!subject->acknowledged.n)
+            continue;
+        struct map64 alerts = { 0 };
+        map64_put(&alerts, subject->timeline.fp, subject);
+        subject->forecast = forecast_begin(&why->listing, acks, &alerts, &op->deliveries);
+        map64_deinit(&alerts);
     }
     ack_index_free(acks);
     op->deliveries.incident_alerts = why->alerts;

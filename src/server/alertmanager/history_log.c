@@ -409,14 +409,24 @@ void history_log_dropped(struct history_log *log, uint64_t total)
     log->dropped_total = total;
 }
 
-/* Records the creation or removal of an acknowledgement. The event has the kind of a silence, and
- * differs from one in that it lists alerts. */
-static void add_ack(struct history_log *log, wall_ms now, const struct ack *ack,
-                    enum history_kind kind)
+/* Appends who made a change. A silence does not record who expired it. Only the audit log does. */
+static void write_author(struct buf *text, const struct silence_change *change)
+{
+    const struct str author = silence_author(change->silence);
+    if (change->kind == SILENCE_EXPIRED_NOW)
+        buf_printf(text, "(created by %.*s)", STR_ARG(author));
+    else
+        buf_printf(text, "%sby %.*s", change->kind == SILENCE_UPDATED ? "changed " : "",
+                   STR_ARG(author));
+}
+
+/* Records the creation, change or removal of an acknowledgement. The event has the kind of a
+ * silence, and differs from one in that it lists alerts. */
+static void add_ack(struct history_log *log, wall_ms now, const struct silence_change *change,
+                    const struct ack *ack, enum history_kind kind)
 {
     struct buf text = { 0 }, list = { 0 };
-    buf_printf(&text, kind == HISTORY_SILENCED ? "by %.*s" : "(created by %.*s)",
-               STR_ARG(ack->silence->created_by));
+    write_author(&text, change);
     if (ack->silence->comment.n)
         buf_printf(&text, ": %.*s", STR_ARG(ack->silence->comment));
     buf_truncate(&text, utf8_prefix(buf_view(&text), ACK_TEXT_RUNES_MAX).n);
@@ -448,16 +458,11 @@ void history_log_silence(struct history_log *log, wall_ms now, const struct sile
     if (log->retention_ms == 0)
         return;
     if (ack_decode(silence, &ack)) {
-        add_ack(log, now, &ack, kind);
+        add_ack(log, now, change, &ack, kind);
         return;
     }
 
-    /* A silence does not record who expired it. Only the audit log does. */
-    const char *verb = change->kind == SILENCE_UPDATED ? "changed " : "";
-    if (change->kind == SILENCE_EXPIRED_NOW)
-        buf_printf(&text, "(created by %.*s)", STR_ARG(silence->created_by));
-    else
-        buf_printf(&text, "%sby %.*s", verb, STR_ARG(silence->created_by));
+    write_author(&text, change);
     buf_printf(&text, ": %.*s", STR_ARG(silence->comment));
     for (size_t i = 0; silence->sets_count && i < silence_selector(silence, 0)->n; i++) {
         const struct matcher *matcher = &silence_selector(silence, 0)->v[i];

@@ -123,7 +123,7 @@ static const struct flag flags[] = {
     F(GO_DURATION, alerting.alerts_gc_interval_ns, "alerts.gc-interval", "30m",
       "How often resolved alerts are removed from memory."),
     F(PROM_DURATION, alerting.ack_max_age_ms, "alerts.ack-max-age", "24h",
-      "Time after which an acknowledgement expires and its alerts are repeated again."),
+      "Longest duration of an acknowledgement, and that of one whose client gives none."),
     F(I64, alerting.alerts_per_alertname_limit, "alerts.per-alertname-limit", "0",
       "Drop a new alert while this many with the same alertname are active. 0 or less disables the "
       "limit."),

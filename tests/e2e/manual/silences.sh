@@ -6,7 +6,7 @@ block 'mute_action' >extensions.yml
 tocsinctl check alertmanager.yml extensions.yml
 serve
 
-run 'alert ack'
+run 'Looking into it'
 prints acknowledged tocsinctl alert why DiskFull
 run 'alert unack'
 run '--preview'

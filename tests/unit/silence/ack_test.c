@@ -245,6 +245,10 @@ static void submitted_acknowledgement_has_a_bounded_start_and_age(void **state)
         { .spec = ACK(.alerts = 1, .created_s = 60, .expires_s = 160), .is_valid = true },
         { .spec = ACK(.alerts = 1, .created_s = 61, .expires_s = 160), .is_valid = false },
         { .spec = ACK(.alerts = 1, .created_s = 60, .expires_s = 161), .is_valid = false },
+
+        /* An extended acknowledgement can be exported and imported. */
+        { .spec = ACK(.alerts = 1, .created_s = -500, .expires_s = 100), .is_valid = true },
+        { .spec = ACK(.alerts = 1, .created_s = -500, .expires_s = 101), .is_valid = false },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
         assert_int_equal(ack_check_submitted(&cases[i].spec, at_s(0), MAX_AGE_MS, &err),

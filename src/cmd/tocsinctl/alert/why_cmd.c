@@ -257,9 +257,23 @@ const struct command alert_why_command = {
                 "% alert why DiskFull --time=2030-01-31T03:15:00Z",
 };
 
+/* Returns a state such as "acknowledged, ends in 3h". */
+static struct str describe_ack(struct ctl *ctl, const json_t *step)
+{
+    struct buf text = { 0 };
+    struct go_time expires_at;
+    buf_c(&text, "acknowledged");
+    if (js_at(step, "expiresAt") &&
+        ctl_json_time(step, "expiresAt", &expires_at, &(struct err){ 0 })) {
+        buf_c(&text, ", ends ");
+        ctl_write_date(ctl, &text, &expires_at);
+    }
+    return arena_str_take(ctl->arena, &text);
+}
+
 /* Reduces the steps of an explanation to the state that the alert table shows. The steps of a
  * route's integrations follow the step of that route. */
-static struct str summarize_state(const json_t *steps)
+static struct str summarize_state(struct ctl *ctl, const json_t *steps)
 {
     bool route_is_unmuted = true, has_integration = false, deliverable = false;
     for (size_t i = 0; i < json_array_size(steps); i++) {
@@ -277,8 +291,9 @@ static struct str summarize_state(const json_t *steps)
         deliverable = deliverable || route_is_unmuted;
     }
 
+    const json_t *ack = js_find(steps, "step", STR("ack"));
     if (deliverable)
-        return js_find(steps, "step", STR("ack")) ? STR("acknowledged") : STR("active");
+        return ack ? describe_ack(ctl, ack) : STR("active");
     return has_integration ? STR("muted") : STR("no integration");
 }
 
@@ -296,7 +311,7 @@ static bool explain(struct ctl *ctl, struct shown_alert *alert)
 
     json_t *explanations = js_parse(body, &ctl->err);
     if (json_array_size(explanations) > 0)
-        alert->state = summarize_state(js_at(json_array_get(explanations, 0), "steps"));
+        alert->state = summarize_state(ctl, js_at(json_array_get(explanations, 0), "steps"));
     json_decref(explanations);
     return true;
 }

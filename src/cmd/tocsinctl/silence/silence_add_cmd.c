@@ -6,6 +6,7 @@
 #include "cmd/tocsinctl/silence/silences_int.h"
 
 #include "io/os/clock_io.h"
+#include "model/duration.h"
 #include "model/matcher_json.h"
 #include "silence/ack.h"
 #include "silence/recurring.h"
@@ -362,6 +363,7 @@ static bool select_alerts(struct ctl *ctl, const struct alert_selection *selecti
 }
 
 struct ack_flags {
+    int64_t duration_ms;
     struct str comment, author;
     struct alert_selection selection;
 };
@@ -376,26 +378,43 @@ static const struct flag alert_ack_flags[] = {
     AUTHOR(struct ack_flags),
     CTL_FLAG(STR, struct ack_flags, comment, "comment", 'c', NULL,
              "Note to store with the acknowledgement."),
+    CTL_FLAG(PROM_DURATION, struct ack_flags, duration_ms, "duration", 'd', "4h",
+             "How long the acknowledgement lasts from now, such as 30m. The server limits it to "
+             "its TOCSIN_ALERTS_ACK_MAX_AGE."),
 };
 static const struct command_arg alert_ack_args[] = {
     MATCHER_ARG(struct ack_flags, selection.matchers),
 };
 static const struct flag alert_unack_flags[] = { ALERT_IDS };
 
-/* Creates one acknowledgement for up to ACK_ALERTS_MAX alerts and prints its ID. */
-static bool post_ack(struct ctl *ctl, const struct ack_flags *flags,
-                     const struct shown_alert *alerts, size_t count)
+/* Returns the comma-separated fingerprints of an acknowledgement, or nothing for a silence. */
+static struct str listed_alerts(const struct shown_silence *silence)
 {
-    struct buf body = { 0 };
+    if (!ack_is_marker_set(&silence->matchers))
+        return STR_EMPTY;
+    return ack_submitted_alerts(&(struct silence_spec){ .annotations = silence->annotations });
+}
+
+/* Gives the acknowledgement `id` a new end. If id is empty, it creates one for up to ACK_ALERTS_MAX
+ * alerts. Prints the ID, and sets *expires_at. */
+static bool post_ack(struct ctl *ctl, const struct ack_flags *flags, struct str id,
+                     struct str_list fingerprints, struct go_time *expires_at)
+{
+    struct buf body = { 0 }, duration = { 0 };
     struct json_writer writer;
     json_writer_init(&writer, &body);
     jw_object(&writer);
     /* author.p is NULL only if --author is not set, so an explicitly empty author is kept. */
     jw_kv(&writer, STR("createdBy"), flags->author.p ? flags->author : user_name(ctl->arena));
-    jw_kv(&writer, STR("comment"), flags->comment.n ? flags->comment : STR_EMPTY);
+    if (flags->comment.p)
+        jw_kv(&writer, STR("comment"), flags->comment);
+    duration_write(&duration, flags->duration_ms);
+    jw_kv(&writer, STR("duration"), arena_str_take(ctl->arena, &duration));
+    if (id.n)
+        jw_kv(&writer, STR("id"), id);
     jw_key_array(&writer, STR("fingerprints"));
-    for (size_t i = 0; i < count; i++)
-        jw_str(&writer, alerts[i].fingerprint);
+    for (size_t i = 0; i < fingerprints.n; i++)
+        jw_str(&writer, fingerprints.v[i]);
     jw_array_end(&writer);
     jw_object_end(&writer);
 
@@ -404,16 +423,24 @@ static bool post_ack(struct ctl *ctl, const struct ack_flags *flags,
                     "/tocsin/acks", "postAcks", &response))
         return false;
     json_t *ack = ctl_json_parse(response, &ctl->err);
-    if (!ack)
+    if (!ack || !ctl_json_time(ack, "expiresAt", expires_at, &ctl->err)) {
+        json_decref(ack);
         return false;
+    }
 
     buf_printf(&ctl->out, "%.*s\n", STR_ARG(js_str(ack, "id")));
-    struct go_time expires_at;
-    if (ctl_shows_notes(ctl) && ctl_json_time(ack, "expiresAt", &expires_at, &(struct err){ 0 })) {
+    if (json_is_true(js_at(ack, "limited")) && command_line_given(ctl->line, STR("duration")))
+        ctl_warn(ctl, STR("the server has reduced --duration to its TOCSIN_ALERTS_ACK_MAX_AGE"));
+    if (ctl_shows_notes(ctl)) {
+        const long long count = js_i64(ack, "alerts");
         struct buf note = { 0 };
-        buf_printf(&note, "%s: acknowledged %lld of %zu selected alerts; expires ", ctl->name,
-                   (long long)js_i64(ack, "alerts"), count);
-        ctl_write_date(ctl, &note, &expires_at);
+        if (id.n)
+            buf_printf(&note, "%s: changed the acknowledgement of %lld %s; expires ", ctl->name,
+                       count, count == 1 ? "alert" : "alerts");
+        else
+            buf_printf(&note, "%s: acknowledged %lld of %zu selected alerts; expires ", ctl->name,
+                       count, fingerprints.n);
+        ctl_write_date(ctl, &note, expires_at);
         buf_byte(&note, '\n');
         ctl_print_note(arena_str_take(ctl->arena, &note));
     }
@@ -421,14 +448,141 @@ static bool post_ack(struct ctl *ctl, const struct ack_flags *flags,
     return true;
 }
 
+/* An acknowledgement that covers some of the selected alerts. */
+struct earlier_ack {
+    struct str id;
+    struct go_time expires_at;
+    int64_t alerts_count, selected_count;
+};
+struct earlier_acks {
+    struct map by_id, by_fingerprint; /* The values are struct earlier_ack, in ctl->arena. */
+};
+
+/* Asks the server which acknowledgements cover these alerts, and adds them to `earlier`. */
+static bool read_coverage(struct ctl *ctl, struct str_list fingerprints,
+                          struct earlier_acks *earlier)
+{
+    struct buf path = { 0 };
+    struct str body;
+    buf_printf(&path, "/tocsin/incident?limit=%zu&alerts=", fingerprints.n);
+    for (size_t i = 0; i < fingerprints.n; i++)
+        buf_printf(&path, "%s%.*s", i > 0 ? "," : "", STR_ARG(fingerprints.v[i]));
+    if (!ctl_api_ok(ctl, "GET", arena_str_take(ctl->arena, &path), /*body=*/STR_EMPTY,
+                    "/tocsin/incident", "getIncident", &body))
+        return false;
+    json_t *incident = ctl_json_parse(body, &ctl->err);
+    if (!incident)
+        return false;
+
+    bool ok = true;
+    const json_t *members = js_at(incident, "members");
+    for (size_t i = 0; ok && i < json_array_size(members); i++) {
+        const json_t *member = json_array_get(members, i);
+        const char *id = json_string_value(js_at(member, "ackId"));
+        if (!id)
+            continue;
+        struct earlier_ack *ack = map_get(&earlier->by_id, str_c(id));
+        if (!ack) {
+            const json_t *described = js_at(js_at(incident, "acks"), id);
+            ack = ARENA_NEW(ctl->arena, struct earlier_ack);
+            ack->id = arena_str(ctl->arena, str_c(id));
+            ack->alerts_count = js_i64(described, "alerts");
+            ok = ctl_json_time(described, "expiresAt", &ack->expires_at, &ctl->err);
+            map_put(&earlier->by_id, ack->id, ack);
+        }
+        ack->selected_count++;
+        map_put(&earlier->by_fingerprint, js_copy(ctl->arena, member, "fingerprint"), ack);
+    }
+    json_decref(incident);
+    return ok;
+}
+
+/* Finds the acknowledgements that cover the alerts. A record also lists alerts that have begun
+ * another incident, so only the server can tell. It is asked about the listed ones. */
+static bool find_earlier_acks(struct ctl *ctl, const struct shown_alert *alerts, size_t count,
+                              struct earlier_acks *earlier)
+{
+    enum { BATCH = 200 }; /* Keeps the URL within the usual limit of a proxy. */
+    struct shown_silence *silences;
+    size_t silences_count;
+    if (!ctl_silences_get(ctl, &silences, &silences_count))
+        return false;
+
+    struct map listed = { 0 };
+    for (size_t i = 0; i < silences_count; i++)
+        for (struct str list = listed_alerts(&silences[i]); list.n;
+             list = str_from(list, FINGERPRINT_TEXT + 1))
+            map_put(&listed, str_sub(list, 0, FINGERPRINT_TEXT), &silences[i]);
+
+    struct str *asked = arena_alloc_array(ctl->arena, count, sizeof *asked);
+    size_t asked_count = 0;
+    for (size_t i = 0; i < count; i++)
+        if (map_remove(&listed, alerts[i].fingerprint))
+            asked[asked_count++] = alerts[i].fingerprint;
+    map_deinit(&listed);
+
+    bool ok = true;
+    for (size_t done = 0; ok && done < asked_count; done += BATCH)
+        ok = read_coverage(
+            ctl, (struct str_list){ asked + done, min_size(asked_count - done, BATCH) }, earlier);
+    return ok;
+}
+
+static bool is_wholly_selected(const struct earlier_ack *ack)
+{
+    return ack->selected_count >= ack->alerts_count;
+}
+
+/* Changes the end of each earlier acknowledgement whose alerts are all selected, and creates new
+ * ones for the other alerts. An acknowledgement that also covers other alerts stays as it is. */
+static bool acknowledge(struct ctl *ctl, const struct ack_flags *flags,
+                        const struct shown_alert *alerts, size_t count,
+                        const struct earlier_acks *earlier)
+{
+    struct go_time expires_at = { 0 };
+    const struct earlier_ack *ack;
+    for (size_t cursor = 0; (ack = map_next(&earlier->by_id, &cursor)) != NULL;)
+        if (is_wholly_selected(ack) &&
+            !post_ack(ctl, flags, ack->id, (struct str_list){ 0 }, &expires_at))
+            return false;
+
+    struct str *others = arena_alloc_array(ctl->arena, count, sizeof *others);
+    size_t others_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        ack = map_get(&earlier->by_fingerprint, alerts[i].fingerprint);
+        if (!ack || !is_wholly_selected(ack))
+            others[others_count++] = alerts[i].fingerprint;
+    }
+    for (size_t done = 0; done < others_count; done += ACK_ALERTS_MAX) {
+        const struct str_list batch = { others + done,
+                                        min_size(others_count - done, ACK_ALERTS_MAX) };
+        if (!post_ack(ctl, flags, /*id=*/STR_EMPTY, batch, &expires_at))
+            return false;
+    }
+
+    for (size_t cursor = 0; (ack = map_next(&earlier->by_id, &cursor)) != NULL;)
+        if (!is_wholly_selected(ack) && wire_time_cmp(ack->expires_at.t, expires_at.t) > 0)
+            ctl_warn(ctl, arena_printf(ctl->arena,
+                                       "the acknowledgement %.*s ends later and still applies; "
+                                       "select all of its %lld alerts to shorten it",
+                                       STR_ARG(ack->id), (long long)ack->alerts_count));
+    return true;
+}
+
 static int run_alert_ack(struct ctl *ctl)
 {
     const struct ack_flags *flags = ctl->command_flags;
+    if (flags->duration_ms <= 0)
+        return ctl_failf(ctl, "--duration must be positive");
+
     struct shown_alert *alerts = NULL;
     size_t count = 0;
-    bool ok = select_alerts(ctl, &flags->selection, &alerts, &count);
-    for (size_t done = 0; ok && done < count; done += ACK_ALERTS_MAX)
-        ok = post_ack(ctl, flags, alerts + done, min_size(count - done, ACK_ALERTS_MAX));
+    struct earlier_acks earlier = { 0 };
+    const bool ok = select_alerts(ctl, &flags->selection, &alerts, &count) &&
+                    find_earlier_acks(ctl, alerts, count, &earlier) &&
+                    acknowledge(ctl, flags, alerts, count, &earlier);
+    map_deinit(&earlier.by_id);
+    map_deinit(&earlier.by_fingerprint);
     return ok ? 0 : ctl_fail(ctl);
 }
 
@@ -441,9 +595,11 @@ const struct command alert_ack_command = {
     ARGS(alert_ack_args),
     .help = "Acknowledge firing alerts to stop their repeated notifications.\n\n"
             "The acknowledgement covers only the alerts that match now. It ends for each alert "
-            "when that alert resolves, or after the server's TOCSIN_ALERTS_ACK_MAX_AGE. The "
-            "command prints its ID.\n\n" MATCHER_SYNTAX,
-    .examples = "% alert ack DiskFull instance=db1 -c 'Deleting old backups'",
+            "when that alert resolves, or after the duration. If the alerts are already "
+            "acknowledged, that acknowledgement gets the new end and author. The "
+            "command prints the ID.\n\n" MATCHER_SYNTAX,
+    .examples = "% alert ack DiskFull instance=db1 -c 'Deleting old backups'\n"
+                "% alert ack DiskFull instance=db1 --duration=30m",
 };
 
 /* Returns how many of the alerts in the list of an acknowledgement are selected. Sets *total to the
@@ -470,11 +626,9 @@ static bool remove_acks(struct ctl *ctl, const struct map *selected)
 
     for (size_t i = 0; i < silences_count; i++) {
         const struct shown_silence *ack = &silences[i];
-        const struct str list =
-            ack_submitted_alerts(&(struct silence_spec){ .annotations = ack->annotations });
         size_t total;
-        const size_t count = count_selected(list, selected, &total);
-        if (count == 0 || !ack_is_marker_set(&ack->matchers))
+        const size_t count = count_selected(listed_alerts(ack), selected, &total);
+        if (count == 0)
             continue;
         if (!ctl_silence_delete(ctl, ack->id))
             return false;

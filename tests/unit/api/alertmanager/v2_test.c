@@ -109,8 +109,10 @@ static void look_up_deliveries(struct api_alert_route *route)
         entry->last = dispatch_last_attempt(fixture.alerting.dispatcher, route->group_key,
                                             entry->integration, scenario_arena());
         for (size_t i = 0; i < fixture.logged_count; i++)
-            if (str_ends(entry->key, fixture.logged[i].key))
+            if (str_ends(entry->key, fixture.logged[i].key)) {
                 entry->has_alert = fixture.logged[i].has_alert;
+                entry->logged_at = EPOCH_MS;
+            }
     }
 }
 
@@ -420,7 +422,8 @@ static void name(void)
     parse_and_name_labels(scenario_word(1));
 }
 
-/* logged KEY-SUFFIX: sets a notification log entry that has the alert as firing. */
+/* logged KEY-SUFFIX: sets a notification log entry from the start of the scenario, which has the
+ * alert as firing. */
 static void logged(void)
 {
     fixture.logged[fixture.logged_count++] =
