@@ -155,7 +155,7 @@ def test_links_survive_the_login_and_one_tap_acknowledges(browser):
     follow(browser, link)
     browser.see("Mutes now: 1 alert")
     assert len(site.authors()) == 3
-    browser.find("dialog label.wide input").send_keys("failing over")
+    browser.find("dialog [name=comment]").send_keys("failing over")
     browser.press("dialog button.primary", "Silence")
     browser.see("1 silenced")
 

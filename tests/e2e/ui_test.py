@@ -216,7 +216,9 @@ def test_ui_group_silence_is_previewed_edited_and_expired(fixture, browser):
     browser.open(fixture.port, "#/alerts?filter=" + quote('{alertname="ToNotify"}'))
     browser.press(".row > .actions button", "Silence")
     browser.see("Mutes now: 1 alert")
-    browser.find("dialog label.wide input").send_keys("being replaced")
+    browser.find("dialog [name=comment]").send_keys("being replaced")
+    browser.find("dialog [name=author]").clear()
+    browser.find("dialog [name=author]").send_keys("ann")
     browser.shot("silence")
     browser.click("dialog button.primary", "Silence")
     made = wait_for(
@@ -271,6 +273,7 @@ def test_ui_group_silence_leaves_other_critical_alerts_paging(fixture, browser):
 
     browser.load(server.port, link.split("/", 3)[3])
     browser.see(*exact)
+    browser.find("dialog [name=author]").send_keys("ann")
     browser.press("dialog button.primary", "Silence")
     browser.see("3 silenced")
     muted = silenced_labels(server)
@@ -547,7 +550,7 @@ def test_ui_acknowledge_dialog_covers_only_the_listed_alerts(fixture, browser):
     assert not browser.violations()
     browser.find("dialog [name=author]").send_keys("ann")
     browser.find("dialog [name=comment]").send_keys("rolling back" + Keys.ENTER)
-    browser.see("1 acknowledged by ann", "acknowledged by ann: rolling back", "3 firing")
+    browser.see("1 acknowledged by ann", "acknowledged by ann until", ": rolling back", "3 firing")
 
     browser.press(".row > .actions button", "Ack")
     browser.see("Acknowledge 3 alerts")
@@ -1140,16 +1143,16 @@ access_control:
     ack = as_grace("POST", "tocsin/acks", {"fingerprints": [fingerprints["Taken"]]})["id"]
     muted = as_grace("POST", "silences", silence({"job": "j"}, comment="planned"))["silenceID"]
 
-    changes = {"Ack", "Unacknowledge", "Silence", "New silence", "Select all 1"}
+    changes = {"Ack", "Extend", "Unacknowledge", "Silence", "New silence", "Select all 1"}
     changes |= {"+1h", "+1d", "Edit", "Expire", "Save"}
     silence_actions = {"+1h", "+1d", "Edit", "Expire"}
     pages = (
         ("#/alerts?filter=alertname%3DOpen", "Details", {"Ack", "Silence"}),
         (f"#/alert/{fingerprints['Open']}", "Show group", {"Ack", "Silence"}),
-        (f"#/alert/{fingerprints['Taken']}", "Show group", {"Unacknowledge", "Silence"}),
+        (f"#/alert/{fingerprints['Taken']}", "Show group", {"Extend", "Unacknowledge", "Silence"}),
         ("#/silences", "planned", {"New silence", "Select all 1", *silence_actions}),
         (f"#/silences/{muted}", "planned", silence_actions),
-        (f"#/silences/{ack}", "It was created for", {"Unacknowledge"}),
+        (f"#/silences/{ack}", "It was created for", {"Extend", "Unacknowledge"}),
     )
     reader = LoginProxy(server.port, "reader")
     grace = LoginProxy(server.port, "grace")

@@ -10,4 +10,9 @@ export function loadAuthor(): string {
     return "";
   }
 }
+
+/* Returns the author of a silence for use in a sentence. The API accepts an empty one. */
+export const authorOf = ({ createdBy }: { createdBy: string }) =>
+  createdBy.trim() || "an unnamed author";
+
 export const saveAuthor = (author: string) => localStorage.setItem(KEY, JSON.stringify(author));

@@ -6,6 +6,7 @@ export interface Session {
   alerts: boolean; // the Alertmanager component is enabled
   metrics: boolean; // the Prometheus component is enabled
   shadow?: true; // the server runs in shadow mode
+  ackMaxAgeMs?: number; // the longest acknowledgement; present with `alerts`
   version: string;
   user: string | null; // the authenticated user
   roles: ("read" | "send" | "silence" | "admin")[]; // all four unless the server has roles enabled

@@ -1,12 +1,14 @@
-/* The controls that create and remove acknowledgements.
+/* The controls that create, extend and remove acknowledgements.
  *
  * The dialog loads the alerts when it opens, lists them, and sends exactly their fingerprints. An
  * alert that starts firing while the dialog is open is therefore not acknowledged. */
+import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { send, useMutation, useLive } from "../api";
-import { saveAuthor, loadAuthor } from "../author";
+import { authorOf, saveAuthor, loadAuthor } from "../author";
 import { Loaded, LinkedText, Time, ErrorMessage, alertsCount } from "../parts";
 import { IfMaySilence, isInScope, useScopes } from "../roles";
+import { HOUR_MS, formatExactDuration, formatIso, formatTime, now } from "../time";
 import type { Acks, Alert, Session, Silence } from "../types";
 
 /* The server accepts at most this many alerts in one acknowledgement. */
@@ -18,6 +20,18 @@ export type LoadAlerts = (signal: AbortSignal) => Promise<{ alerts: Alert[]; tot
 /* The server stores an acknowledgement as a silence with this annotation. */
 export const isAck = (silence: Silence) => !!silence.annotations?.ack_alerts;
 
+const DURATIONS_MS = [0.25, 1, 4, 12, 24].map((hours) => hours * HOUR_MS);
+
+export const defaultAckDuration = (session: Session) =>
+  Math.min(4 * HOUR_MS, session.ackMaxAgeMs ?? Infinity);
+
+/* Returns the durations to offer, in ascending order. The server's limit replaces longer ones. */
+export const ackDurations = (session: Session) => [
+  ...new Set(DURATIONS_MS.map((ms) => Math.min(ms, session.ackMaxAgeMs ?? Infinity))),
+];
+
+export const postAck = (body: AckFields & ({ fingerprints: string[] } | { id: string })) =>
+  send("POST", "api/v2/tocsin/acks", body);
 const removeAck = (id: string) => send("DELETE", `api/v2/silence/${id}`);
 
 export function AckButton({
@@ -37,7 +51,7 @@ export function AckButton({
       <button
         class="primary"
         data-key="a"
-        title="Stop repeated notifications until the alert resolves"
+        title="Stop the escalation and the repeats for a time"
         onClick={() => setOpen(true)}
       >
         {title}
@@ -47,15 +61,17 @@ export function AckButton({
   );
 }
 
-/* Removes the acknowledgements named in `counts`, which holds how many of the displayed alerts each
- * one covers. An acknowledgement is removed as a whole, so the user confirms if it covers others. */
-export function UnackButton({
+/* Extends or removes the acknowledgements named in `counts`, which holds how many of the displayed
+ * alerts each one covers. One is removed as a whole, so the user confirms if it covers others. */
+export function AckActions({
   counts,
   acks,
+  session,
   done,
 }: {
   counts: Record<string, number>;
   acks: Acks;
+  session: Session;
   done: () => void;
 }) {
   const [mutate, error] = useMutation(done);
@@ -73,13 +89,18 @@ export function UnackButton({
   };
   return (
     <IfMaySilence>
+      <ExtendButton
+        acks={Object.keys(counts).map((id) => ({ id, ...acks[id] }))}
+        session={session}
+        done={done}
+      />
       <button onClick={() => mutate(remove)}>Unacknowledge</button>
       <ErrorMessage text={error} />
     </IfMaySilence>
   );
 }
 
-/* Shows Ack or Unacknowledge for one alert. `ackId` names the acknowledgement that covers it, if any. */
+/* Shows the controls for one alert. `ackId` names the acknowledgement that covers it, if any. */
 export function AlertAckButton({
   alert,
   ackId,
@@ -95,7 +116,7 @@ export function AlertAckButton({
 }) {
   if (!isInScope(useScopes(), alert.labels)) return null;
   return ackId ? (
-    <UnackButton counts={{ [ackId]: 1 }} acks={acks} done={done} />
+    <AckActions counts={{ [ackId]: 1 }} acks={acks} session={session} done={done} />
   ) : (
     <AckButton load={async () => ({ alerts: [alert], total: 1 })} session={session} done={done} />
   );
@@ -106,6 +127,108 @@ function countByName(alerts: Alert[]): [string, number][] {
   for (const { labels } of alerts)
     counts.set(labels.alertname ?? "", (counts.get(labels.alertname ?? "") ?? 0) + 1);
   return [...counts].sort((a, b) => b[1] - a[1] || a[0].localeCompare(b[0]));
+}
+
+interface AckFields {
+  createdBy: string;
+  duration: string;
+  comment?: string; // absent if the user has not changed it
+}
+
+/* Asks for the duration, the name and a comment. `children` say what is acknowledged. */
+function AckFieldsDialog({
+  title,
+  action,
+  initial,
+  session,
+  submit,
+  close,
+  children,
+}: {
+  title: string;
+  action: string;
+  initial: { durationMs: number; comment: string };
+  session: Session;
+  submit: ((fields: AckFields) => Promise<unknown>) | null; // null disables the button
+  close: () => void;
+  children: ComponentChildren;
+}) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const [knownAuthor] = useState(session.user ?? loadAuthor());
+  const [author, setAuthor] = useState(knownAuthor);
+  const [durationMs, setDurationMs] = useState(initial.durationMs);
+  const [comment, setComment] = useState<string>();
+  const [mutate, error] = useMutation();
+  useEffect(() => {
+    dialog.current?.showModal();
+    addEventListener("hashchange", close);
+    return () => removeEventListener("hashchange", close);
+  }, []);
+
+  const save = async () => {
+    const createdBy = author.trim();
+    await submit?.({ createdBy, duration: formatExactDuration(durationMs), comment });
+    if (!session.user) saveAuthor(createdBy);
+    close();
+  };
+  return (
+    <dialog ref={dialog} class="ack" onClose={close} aria-label={title}>
+      <form
+        class="silence"
+        onSubmit={(e) => {
+          e.preventDefault();
+          mutate(save);
+        }}
+      >
+        {children}
+        <fieldset>
+          <legend>Duration from now</legend>
+          {ackDurations(session).map((choice) => (
+            <button
+              type="button"
+              aria-pressed={choice === durationMs}
+              onClick={() => setDurationMs(choice)}
+            >
+              {formatExactDuration(choice)}
+            </button>
+          ))}
+          <span class="dim">until {formatTime(now() + durationMs)}</span>
+        </fieldset>
+        <label class="field">
+          Your name
+          <input
+            name="author"
+            required
+            pattern=".*\S.*"
+            autocomplete="username"
+            autofocus={!knownAuthor}
+            readOnly={!!session.user}
+            value={author}
+            onInput={(e) => setAuthor(e.currentTarget.value)}
+          />
+        </label>
+        <label class="field">
+          Comment
+          <input
+            name="comment"
+            placeholder="optional"
+            autofocus={!!knownAuthor}
+            value={comment ?? initial.comment}
+            onInput={(e) => setComment(e.currentTarget.value)}
+          />
+        </label>
+        <ErrorMessage text={error} />
+        <div class="actions">
+          <button class="primary" disabled={!submit}>
+            {action}
+          </button>
+          <button type="button" onClick={close}>
+            Cancel
+          </button>
+        </div>
+      </form>
+    </dialog>
+  );
 }
 
 function AckDialog({
@@ -119,103 +242,102 @@ function AckDialog({
   close: () => void;
   done: () => void;
 }) {
-  const dialog = useRef<HTMLDialogElement>(null);
   const scopes = useScopes();
   const loadPermitted: LoadAlerts = async (signal) => {
     const { alerts, total } = await load(signal);
     return { alerts: alerts.filter((alert) => isInScope(scopes, alert.labels)), total };
   };
   const selection = useLive(loadPermitted, "ack", 0);
-  const [knownAuthor] = useState(session.user ?? loadAuthor());
-  const [author, setAuthor] = useState(knownAuthor);
-  const [comment, setComment] = useState("");
-  const [mutate, error] = useMutation();
-  useEffect(() => {
-    dialog.current?.showModal();
-    addEventListener("hashchange", close);
-    return () => removeEventListener("hashchange", close);
-  }, []);
-
-  const submit = async () => {
-    const fingerprints = selection.data?.alerts.map((alert) => alert.fingerprint);
-    await send("POST", "api/v2/tocsin/acks", { fingerprints, createdBy: author.trim(), comment });
-    if (!session.user) saveAuthor(author.trim());
-    close();
-    done();
-  };
+  const fingerprints = selection.data?.alerts.map((alert) => alert.fingerprint) ?? [];
+  const submit = (fields: AckFields) => postAck({ fingerprints, ...fields }).then(done);
   return (
-    <dialog ref={dialog} class="ack" onClose={close} aria-label="Acknowledge alerts">
-      <form
-        class="silence"
-        onSubmit={(e) => {
-          e.preventDefault();
-          mutate(submit);
-        }}
-      >
-        <Loaded live={selection}>
-          {({ alerts, total }) => (
-            <>
-              <h2>
-                Acknowledge {alertsCount(alerts.length)}
-                {total > alerts.length && ` of ${total}`}
-              </h2>
-              {alerts.length === ACK_ALERTS_MAX && total > alerts.length && (
-                <p>These are the most severe alerts. Acknowledge again for the others.</p>
-              )}
-              <p class="labels">
-                {countByName(alerts).map(([name, count]) => (
-                  <span class="label">
-                    {name} × {count}
-                  </span>
-                ))}
-              </p>
-            </>
-          )}
-        </Loaded>
-        <p class="dim">
-          Escalation and repeated notifications stop until these alerts resolve or the
-          acknowledgement expires. New alerts and resolutions are still notified.
-          {session.scopes && " Only the alerts in your scope are included."}
-        </p>
-        <label class="field wide">
-          Your name
-          <input
-            name="author"
-            required
-            pattern=".*\S.*"
-            autocomplete="username"
-            autofocus={!knownAuthor}
-            readOnly={!!session.user}
-            value={author}
-            onInput={(e) => setAuthor(e.currentTarget.value)}
-          />
-        </label>
-        <label class="field wide">
-          Comment
-          <input
-            name="comment"
-            placeholder="optional"
-            autofocus={!!knownAuthor}
-            value={comment}
-            onInput={(e) => setComment(e.currentTarget.value)}
-          />
-        </label>
-        <ErrorMessage text={error} />
-        <div class="actions">
-          <button class="primary" disabled={!selection.data?.alerts.length}>
-            Acknowledge
-          </button>
-          <button type="button" onClick={close}>
-            Cancel
-          </button>
-        </div>
-      </form>
-    </dialog>
+    <AckFieldsDialog
+      title="Acknowledge alerts"
+      action="Acknowledge"
+      initial={{ durationMs: defaultAckDuration(session), comment: "" }}
+      session={session}
+      submit={fingerprints.length ? submit : null}
+      close={close}
+    >
+      <Loaded live={selection}>
+        {({ alerts, total }) => (
+          <>
+            <h2>
+              Acknowledge {alertsCount(alerts.length)}
+              {total > alerts.length && ` of ${total}`}
+            </h2>
+            {alerts.length === ACK_ALERTS_MAX && total > alerts.length && (
+              <p>These are the most severe alerts. Acknowledge again for the others.</p>
+            )}
+            <p class="labels">
+              {countByName(alerts).map(([name, count]) => (
+                <span class="label">
+                  {name} × {count}
+                </span>
+              ))}
+            </p>
+          </>
+        )}
+      </Loaded>
+      <p class="dim">
+        Escalation and repeated notifications stop until these alerts resolve or the acknowledgement
+        expires. New alerts and resolutions are still notified.
+        {session.scopes && " Only the alerts in your scope are included."}
+      </p>
+    </AckFieldsDialog>
+  );
+}
+
+/* Gives acknowledgements a new end. The user becomes their author. The duration that is proposed is
+ * the shortest from the default upwards that ends later than they do. */
+function ExtendButton({
+  acks,
+  session,
+  done,
+}: {
+  acks: { id: string; expiresAt: string; comment: string; alerts: number }[];
+  session: Session;
+  done: () => void;
+}) {
+  const [open, setOpen] = useState(false);
+  const ends = acks.map((ack) => Date.parse(ack.expiresAt));
+  const choices = ackDurations(session).filter((ms) => ms >= defaultAckDuration(session));
+  const durationMs = choices.find((ms) => now() + ms > Math.max(...ends)) ?? choices.at(-1)!;
+  const submit = (fields: AckFields) =>
+    Promise.all(acks.map(({ id }) => postAck({ id, ...fields }))).finally(done);
+  return (
+    <>
+      <button onClick={() => setOpen(true)}>Extend</button>
+      {open && (
+        <AckFieldsDialog
+          title="Extend the acknowledgement"
+          action="Extend"
+          initial={{ durationMs, comment: acks.length === 1 ? acks[0].comment : "" }}
+          session={session}
+          submit={submit}
+          close={() => setOpen(false)}
+        >
+          <h2>Extend the acknowledgement</h2>
+          <p class="dim">
+            It covers {alertsCount(acks.reduce((sum, ack) => sum + ack.alerts, 0))} and ends at{" "}
+            <Time at={formatIso(Math.min(...ends))} />. You become the responder.
+          </p>
+        </AckFieldsDialog>
+      )}
+    </>
   );
 }
 
 /* The detail page of an acknowledgement. */
-export function AckDetails({ silence, reload }: { silence: Silence; reload: () => void }) {
+export function AckDetails({
+  silence,
+  session,
+  reload,
+}: {
+  silence: Silence;
+  session: Session;
+  reload: () => void;
+}) {
   const [mutate, error] = useMutation(reload);
   const fingerprints = silence.annotations!.ack_alerts.split(","),
     shown = fingerprints.slice(0, 50);
@@ -229,8 +351,9 @@ export function AckDetails({ silence, reload }: { silence: Silence; reload: () =
         <LinkedText text={silence.comment} />
       </p>
       <p>
-        Created by {silence.createdBy} at <Time at={silence.startsAt} />;{" "}
-        {expired ? "expired" : "expires"} <Time at={silence.endsAt} ago />.
+        By {authorOf(silence)}, from <Time at={silence.startsAt} /> until{" "}
+        <Time at={silence.endsAt} /> (<Time at={silence.endsAt} ago />
+        ).
       </p>
       <p>
         It was created for {alertsCount(fingerprints.length)} and ends for each when that alert
@@ -246,6 +369,11 @@ export function AckDetails({ silence, reload }: { silence: Silence; reload: () =
       </p>
       {!expired && (
         <IfMaySilence>
+          <ExtendButton
+            acks={[{ ...silence, expiresAt: silence.endsAt, alerts: fingerprints.length }]}
+            session={session}
+            done={reload}
+          />{" "}
           <button onClick={() => mutate(() => removeAck(silence.id))}>Unacknowledge</button>
         </IfMaySilence>
       )}{" "}

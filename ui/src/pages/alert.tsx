@@ -17,6 +17,7 @@ import { ALL_STATES, type Place, labelsLink } from "../router";
 import type { Acks, Alert, Groups, Session } from "../types";
 import { AckButton } from "./ack";
 import { type Incident, IncidentCard, type Member, MemberState } from "./incident";
+import { RelatedLinks } from "./related";
 import { SilenceDialog } from "./silence";
 import { AlertGraph, SourceLink, useIsLocal } from "./source";
 import { Explanations } from "./why";
@@ -36,7 +37,7 @@ export default function AlertPage({ place, session }: { place: Place; session: S
     const { alert, labels, ackId } = member;
     return (
       <div class="narrow">
-        <IncidentCard incident={incident} reload={live.reload}>
+        <IncidentCard incident={incident} session={session} reload={live.reload}>
           <IfMaySilence labels={labels}>
             {alert && !ackId && (
               <AckButton
@@ -57,6 +58,7 @@ export default function AlertPage({ place, session }: { place: Place; session: S
           />
         )}
         {alert && <Details member={member} alert={alert} acks={incident.acks} session={session} />}
+        <RelatedLinks alerts={[labels]} />
         <Explanations
           fingerprint={member.fingerprint}
           key={member.state + ackId}

@@ -3,6 +3,7 @@
  * and counts, and returns one page of groups. */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { type Live, get, useLive, useTocsinApi } from "../api";
+import { authorOf } from "../author";
 import { HiddenLabels, HiddenLabelsMenu, useHiddenLabels } from "../hidden_labels";
 import { Icon, type IconName } from "../icons";
 import {
@@ -479,7 +480,7 @@ const EndingSoon = ({ totals: { expiring = [], expiringTotal = 0 } }: { totals: 
     {expiring.map((silence) => (
       <p class="warn">
         <Icon name="silenced" />{" "}
-        <a href={`#/silences/${silence.id}`}>A silence by {silence.createdBy}</a> expires{" "}
+        <a href={`#/silences/${silence.id}`}>A silence by {authorOf(silence)}</a> expires{" "}
         <Time at={silence.endsAt} ago /> and still mutes {alertsCount(silence.alerts)}.
       </p>
     ))}

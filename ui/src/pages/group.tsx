@@ -6,6 +6,7 @@
  * other alerts are loaded on expansion. */
 import { useContext } from "preact/hooks";
 import { get } from "../api";
+import { authorOf } from "../author";
 import { HiddenLabels } from "../hidden_labels";
 import { Icon } from "../icons";
 import { locationLabels, rankLabels } from "../naming";
@@ -35,7 +36,7 @@ import type {
   Session,
   SilenceTarget,
 } from "../types";
-import { ACK_ALERTS_MAX, AckButton, UnackButton } from "./ack";
+import { ACK_ALERTS_MAX, AckActions, AckButton } from "./ack";
 import { Deliveries, Escalations } from "./deliveries";
 
 const NAMES_PAGE = 20;
@@ -215,7 +216,7 @@ export function GroupRow({
 
   const ackCounts = group.ackCounts ?? {};
   const acknowledged = Object.values(ackCounts).reduce((sum, count) => sum + count, 0);
-  const distinct = (field: "createdBy" | "comment") => [
+  const distinct = (field: "createdBy" | "comment" | "expiresAt") => [
     ...new Set(
       Object.keys(ackCounts)
         .map((id) => acks[id][field])
@@ -224,6 +225,7 @@ export function GroupRow({
   ];
   const authors = distinct("createdBy").join(", "),
     comments = distinct("comment").join("; ");
+  const ackEnds = distinct("expiresAt").sort();
   const loadUnacknowledged = (signal: AbortSignal) =>
     fetchAlerts(props, { acknowledged: "false", limit: String(ACK_ALERTS_MAX) }, signal);
   return (
@@ -254,7 +256,7 @@ export function GroupRow({
       <span class="actions">
         <IfMaySilence common={shared}>
           {acknowledged === group.count ? (
-            <UnackButton counts={ackCounts} acks={acks} done={reload} />
+            <AckActions counts={ackCounts} acks={acks} session={session} done={reload} />
           ) : (
             <AckButton load={loadUnacknowledged} session={session} done={reload} />
           )}
@@ -282,7 +284,8 @@ export function GroupRow({
       {acknowledged > 0 && (
         <div class="acked">
           <Icon name="acknowledged" /> {acknowledged < group.count && acknowledged + " "}
-          acknowledged by {authors}
+          acknowledged{authors && ` by ${authors}`} until {ackEnds.length > 1 && "at least "}
+          <Time at={ackEnds[0]} />
           {comments && (
             <>
               : <LinkedText text={shorten(comments)} />
@@ -322,11 +325,12 @@ export function AlertState({
       </>
     );
   if (ackId) {
-    const { createdBy, comment } = acks[ackId];
+    const { comment, expiresAt } = acks[ackId];
     return (
       <>
         <Icon name="acknowledged" />
-        &nbsp;<a href={`#/silences/${ackId}`}>acknowledged by {createdBy}</a>
+        &nbsp;<a href={`#/silences/${ackId}`}>acknowledged by {authorOf(acks[ackId])}</a> until{" "}
+        <Time at={expiresAt} />
         {comment && (
           <>
             : <LinkedText text={shorten(comment)} />

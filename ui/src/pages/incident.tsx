@@ -3,6 +3,7 @@
  * escalation step, and the actions. Long texts are cut here, and the pages repeat them in full. */
 import type { ComponentChildren } from "preact";
 import { get, useLive } from "../api";
+import { authorOf } from "../author";
 import { alertText } from "../naming";
 import {
   ExternalLink,
@@ -13,9 +14,9 @@ import {
   severityStyle,
   textsOf,
 } from "../parts";
-import type { Acks, Alert, Labels, Silence, States } from "../types";
+import type { Acks, Alert, Labels, Session, Silence, States } from "../types";
 import { destinationParts } from "../words";
-import { UnackButton } from "./ack";
+import { AckActions } from "./ack";
 import { briefError } from "./deliveries";
 import { AlertState } from "./group";
 
@@ -45,11 +46,12 @@ export interface Incident {
   counts: Record<Member["state"] | "unknown", number>;
   unacknowledged: string[];
   common: Labels; // the labels that all firing members share
-  acks: Record<string, Acks[string] & { createdAt: string; members: number }>;
+  acks: Record<string, Acks[string] & { members: number }>;
   deliveries: Delivery[];
   escalation:
     | { state: "scheduled"; receiver: string; step: number; at: string }
     | { state: keyof typeof ESCALATION_TEXTS };
+  nextNotificationAt?: string;
   truncated: boolean;
 }
 
@@ -143,7 +145,15 @@ function Escalation({ escalation }: Pick<Incident, "escalation">) {
 }
 
 /* Unacknowledge does not take the place of Ack, where a double tap would press it. */
-function Acknowledgements({ incident, reload }: { incident: Incident; reload: () => void }) {
+function Acknowledgements({
+  incident,
+  session,
+  reload,
+}: {
+  incident: Incident;
+  session: Session;
+  reload: () => void;
+}) {
   const { acks, members } = incident;
   const entries = Object.entries(acks);
   if (entries.length === 0) return null;
@@ -153,17 +163,20 @@ function Acknowledgements({ incident, reload }: { incident: Incident; reload: ()
         {entries.map(([id, ack]) => (
           <div class="clamp">
             {id !== members[0].ackId && `${alertsCount(ack.members).replace(" ", " other ")}: `}
-            <a href={`#/silences/${id}`}>Acknowledged by {ack.createdBy}</a> at{" "}
-            <Time at={ack.createdAt} />
+            <a href={`#/silences/${id}`}>Acknowledged by {authorOf(ack)}</a> until{" "}
+            <Time at={ack.expiresAt} />
             {ack.comment && `: ${ack.comment}`}
           </div>
         ))}
       </div>
-      <UnackButton
-        counts={Object.fromEntries(entries.map(([id, ack]) => [id, ack.members]))}
-        acks={acks}
-        done={reload}
-      />
+      <div class="actions">
+        <AckActions
+          counts={Object.fromEntries(entries.map(([id, ack]) => [id, ack.members]))}
+          acks={acks}
+          session={session}
+          done={reload}
+        />
+      </div>
     </div>
   );
 }
@@ -207,11 +220,13 @@ function Silences({ incident }: { incident: Incident }) {
 export function IncidentCard({
   incident,
   joined = 0,
+  session,
   reload,
   children,
 }: {
   incident: Incident;
   joined?: number;
+  session: Session;
   reload: () => void;
   children: ComponentChildren;
 }) {
@@ -223,7 +238,9 @@ export function IncidentCard({
   const style = incident.counts.active ? severityStyle(lead.labels.severity ?? "") : "handled";
 
   // Above the headline, they would appear to cover an alert that nobody has acknowledged.
-  const acknowledgements = <Acknowledgements incident={incident} reload={reload} />;
+  const acknowledgements = (
+    <Acknowledgements incident={incident} session={session} reload={reload} />
+  );
   return (
     <section class={`card incident ${style}`}>
       <div role="status">
@@ -267,6 +284,15 @@ export function IncidentCard({
             <dt>Escalation</dt>
             <dd>
               <Escalation escalation={incident.escalation} />
+            </dd>
+          </>
+        )}
+        {incident.nextNotificationAt && (
+          <>
+            <dt>Next message</dt>
+            <dd>
+              Due <Time at={incident.nextNotificationAt} ago />, at{" "}
+              <Time at={incident.nextNotificationAt} />
             </dd>
           </>
         )}

@@ -6,7 +6,7 @@
  * Chat and mail programs open links on their own, so nothing changes until the user presses a
  * button. form=silence only opens the form. */
 import { useState } from "preact/hooks";
-import { send, useMutation, useTocsinApi } from "../api";
+import { useMutation, useTocsinApi } from "../api";
 import { loadAuthor, saveAuthor } from "../author";
 import { filterOf, filterParams, formatFilter, fromLabels } from "../matchers";
 import { alertText, inRankOrder, rankLabels } from "../naming";
@@ -23,8 +23,9 @@ import {
 } from "../parts";
 import { IfMaySilence, possibleScope, useScopes } from "../roles";
 import { ALL_STATES, type Place, alertsLink, navigate, withParams } from "../router";
+import { formatExactDuration } from "../time";
 import type { Acks, Session } from "../types";
-import { ACK_ALERTS_MAX } from "./ack";
+import { ACK_ALERTS_MAX, ackDurations, defaultAckDuration, postAck } from "./ack";
 import {
   type Incident,
   IncidentCard,
@@ -34,6 +35,7 @@ import {
   firingCount,
   knownCount,
 } from "./incident";
+import { RelatedLinks } from "./related";
 import { SilenceDialog } from "./silence";
 import { type IsLocal, type Source, SourceLink, useIsLocal } from "./source";
 import { TimelineCard } from "./why";
@@ -89,11 +91,10 @@ export default function NotificationPage({ place, session }: { place: Place; ses
   const isLocal = useIsLocal(live.data?.members.map(sourceOf) ?? [], session);
   const setForm = (form: string | null) => navigate(withParams(place, { form }), true);
   const notified = selection.get("alerts")?.split(",");
-  const listLink = (incident?: Incident) => {
-    const matchers = filter.matchers.length ? filter.matchers : fromLabels(incident?.common ?? {});
-    return <a href={alertsLink(formatFilter(matchers), ALL_STATES)}>Show related alerts</a>;
-  };
-  if (!isComplete) return <Empty>This link is incomplete. {listLink()}</Empty>;
+  const listLink = (
+    <a href={alertsLink(formatFilter(filter.matchers), ALL_STATES)}>Show the current alerts</a>
+  );
+  if (!isComplete) return <Empty>This link is incomplete. {listLink}</Empty>;
 
   const content = (incident: Incident) => {
     const { members, counts } = incident;
@@ -101,13 +102,13 @@ export default function NotificationPage({ place, session }: { place: Place; ses
       return (
         <Empty>
           This replica has no record of these alerts. They ended before its history begins, or they
-          have not reached it. {listLink()}
+          have not reached it. {listLink}
         </Empty>
       );
     const joined = notified ? knownCount(incident) + counts.unknown - notified.length : 0;
     return (
       <div class="narrow">
-        <IncidentCard incident={incident} joined={joined} reload={live.reload}>
+        <IncidentCard incident={incident} joined={joined} session={session} reload={live.reload}>
           <IfMaySilence common={incident.common}>
             {incident.unacknowledged.length > 0 && (
               <AckForm
@@ -144,8 +145,8 @@ export default function NotificationPage({ place, session }: { place: Place; ses
           {knownCount(incident) > members.length &&
             `Showing ${members.length} of ${knownCount(incident)} alerts. `}
           {counts.unknown > 0 && `This replica has no record of ${alertsCount(counts.unknown)}. `}
-          {listLink(incident)}
         </p>
+        <RelatedLinks alerts={members.map((member) => member.labels)} />
         {place.params.get("form") === "silence" && firingCount(incident) > 0 && (
           <IfMaySilence common={incident.common}>
             <SilenceDialog
@@ -162,7 +163,8 @@ export default function NotificationPage({ place, session }: { place: Place; ses
   return <Loaded live={live}>{content}</Loaded>;
 }
 
-/* Acknowledges with one tap. It asks for a name only if neither the login nor the browser has one. */
+/* Acknowledges with one tap, unless the user chooses another duration. It asks for a name only if
+ * neither the login nor the browser has one. */
 function AckForm({
   fingerprints,
   total,
@@ -178,9 +180,14 @@ function AckForm({
 }) {
   const [knownAuthor] = useState(session.user ?? loadAuthor());
   const [author, setAuthor] = useState(knownAuthor);
+  const [durationMs, setDurationMs] = useState(defaultAckDuration(session));
   const [mutate, error] = useMutation(done);
   const submit = async () => {
-    await send("POST", "api/v2/tocsin/acks", { fingerprints, createdBy: author.trim() });
+    await postAck({
+      fingerprints,
+      createdBy: author.trim(),
+      duration: formatExactDuration(durationMs),
+    });
     if (!session.user) saveAuthor(author.trim());
   };
   return (
@@ -205,11 +212,20 @@ function AckForm({
       )}
       <button
         class={isUrgent ? "primary" : undefined}
-        title="Stop the escalation and the repeats until the alerts resolve"
+        title="Stop the escalation and the repeats for a time"
       >
         Ack{total > fingerprints.length && ` ${fingerprints.length} of`}
         {total > 1 && ` ${alertsCount(total)}`}
       </button>
+      <select
+        aria-label="Duration of the acknowledgement"
+        value={durationMs}
+        onChange={(e) => setDurationMs(Number(e.currentTarget.value))}
+      >
+        {ackDurations(session).map((choice) => (
+          <option value={choice}>for {formatExactDuration(choice)}</option>
+        ))}
+      </select>
     </form>
   );
 }

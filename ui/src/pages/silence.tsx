@@ -2,7 +2,7 @@
  * would mute. */
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { get, send, useMutation, useLive, useTocsinApi } from "../api";
-import { saveAuthor, loadAuthor } from "../author";
+import { authorOf, saveAuthor, loadAuthor } from "../author";
 import {
   mergeEqualities,
   filterOf,
@@ -360,7 +360,7 @@ export function SilenceForm({
   const [firstDuration] = useState(initial.duration ?? defaultDuration(given.during));
   const [duration, setDuration] = useState(firstDuration);
   const [author, setAuthor] = useState(
-    session.user ?? initial.author ?? existing?.createdBy ?? loadAuthor(),
+    session.user || initial.author || existing?.createdBy || loadAuthor(),
   );
   const [comment, setComment] = useState(initial.comment ?? existing?.comment ?? "");
   const [error, setError] = useState("");
@@ -417,7 +417,7 @@ export function SilenceForm({
       const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
         id: storedIds.get(formatFilter(set)) ?? existing?.id,
         matchers: withInterval(set, during),
-        createdBy: author,
+        createdBy: author.trim(),
         comment: comment || NO_COMMENT,
         annotations: existing?.annotations,
         startsAt:
@@ -428,7 +428,7 @@ export function SilenceForm({
       });
       storedIds.set(formatFilter(set), silenceID);
     }
-    if (!session.user && author !== existing?.createdBy) saveAuthor(author);
+    if (!session.user && author !== existing?.createdBy) saveAuthor(author.trim());
     done(storedIds.get(formatFilter(sets[0]))!);
   };
   return (
@@ -533,16 +533,6 @@ export function SilenceForm({
         <IntervalState interval={intervals.find(({ name }) => name === during)} end={end()} />
       </fieldset>
       <label class="field">
-        Creator{" "}
-        <input
-          name="author"
-          value={author}
-          readOnly={!!session.user}
-          onInput={(e) => setAuthor(e.currentTarget.value)}
-          autocomplete="username"
-        />
-      </label>
-      <label class="field wide">
         Comment{" "}
         <input
           name="comment"
@@ -557,6 +547,20 @@ export function SilenceForm({
           {existing && existing.status.state !== "expired" ? "Save" : "Silence"}
         </button>
         {durationMs !== null && <span>for {duration}</span>}
+        <label class="author">
+          by{" "}
+          <input
+            name="author"
+            aria-label="Your name"
+            placeholder="Your name"
+            required
+            pattern=".*\S.*"
+            autocomplete="username"
+            readOnly={!!session.user}
+            value={author}
+            onInput={(e) => setAuthor(e.currentTarget.value)}
+          />
+        </label>
         <Copy
           text={sets
             .map((set) => commandOf(withInterval(set, during), duration, comment, startTime))
@@ -663,7 +667,8 @@ export function SilencePage({
   return (
     <Loaded live={live}>
       {(silence) => {
-        if (isAck(silence)) return <AckDetails silence={silence} reload={live.reload} />;
+        if (isAck(silence))
+          return <AckDetails silence={silence} session={session} reload={live.reload} />;
         if (edit)
           return (
             <section class="card">
@@ -692,7 +697,7 @@ export function SilencePage({
               {silence.status.error && <span class="warn"> ({silence.status.error})</span>}
             </p>
             <p>
-              by {silence.createdBy}, from <Time at={silence.startsAt} /> until{" "}
+              by {authorOf(silence)}, from <Time at={silence.startsAt} /> until{" "}
               <Time at={silence.endsAt} /> ({formatRelative(silence.endsAt)})
             </p>
             {silence.annotations?.sync_owner && (
