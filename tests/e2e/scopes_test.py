@@ -71,6 +71,10 @@ def test_scoped_client_changes_only_its_own_alerts(kind):
     annotations = lambda ack_id: {"annotations": db("GET", f"/silence/{ack_id}")["annotations"]}
     db("POST", "/silences", {**own, **annotations(web_ack)}, 403)
 
+    # It may extend only an acknowledgement of its own alerts.
+    db("POST", "/tocsin/acks", {"id": web_ack, "createdBy": "db"}, 403)
+    assert db("POST", "/tocsin/acks", {"id": own_ack, "createdBy": "db"})["id"] == own_ack
+
     # It may not expire or replace a silence that reaches outside its scope. TWO_SETS, from the
     # server's snapshot, matches team="db" or team="other".
     foreign = [TWO_SETS, web_ack, admin("POST", "/tocsin/acks", ack("db", "web"))["id"]]
