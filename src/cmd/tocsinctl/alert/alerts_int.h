@@ -36,8 +36,8 @@ void alerts_sort(struct shown_alert *alerts, size_t n);
 
 /* Requests the notification status of the first active alerts in alerts, within a limit on their
  * number and on time. If an alert is not being notified, its state is replaced with the reason:
- * "muted" (by a time interval), "no integration", "failing" or "acknowledged" with its end. Errors are ignored,
- * so nothing changes with an Alertmanager, which lacks the endpoint. */
+ * "muted" (by a time interval), "no integration", "failing" or "acknowledged" with its end. Errors
+ * are ignored, so nothing changes with an Alertmanager, which lacks the endpoint. */
 void alerts_explain(struct ctl *ctl, struct shown_alert *alerts, size_t n);
 
 /* Appends a sentence from the server to ctl->out as one line. Its timestamps are converted to
