@@ -2,13 +2,12 @@
  *
  * The dialog loads the alerts when it opens, lists them, and sends exactly their fingerprints. An
  * alert that starts firing while the dialog is open is therefore not acknowledged. */
-import type { ComponentChildren } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import type { ComponentProps } from "preact";
+import { useState } from "preact/hooks";
 import { send, useMutation, useLive } from "../api";
-import { authorOf, saveAuthor, loadAuthor } from "../author";
-import { Loaded, LinkedText, Time, ErrorMessage, alertsCount } from "../parts";
+import { LazyPage, Loaded, Time, ErrorMessage, alertsCount } from "../parts";
 import { IfMaySilence, isInScope, useScopes } from "../roles";
-import { HOUR_MS, formatExactDuration, formatIso, formatTime, now } from "../time";
+import { HOUR_MS, formatIso, now } from "../time";
 import type { Acks, Alert, Session, Silence } from "../types";
 
 /* The server accepts at most this many alerts in one acknowledgement. */
@@ -32,7 +31,7 @@ export const ackDurations = (session: Session) => [
 
 export const postAck = (body: AckFields & ({ fingerprints: string[] } | { id: string })) =>
   send("POST", "api/v2/tocsin/acks", body);
-const removeAck = (id: string) => send("DELETE", `api/v2/silence/${id}`);
+export const removeAck = (id: string) => send("DELETE", `api/v2/silence/${id}`);
 
 export function AckButton({
   title = "Ack",
@@ -129,107 +128,15 @@ function countByName(alerts: Alert[]): [string, number][] {
   return [...counts].sort((a, b) => b[1] - a[1] || a[0].localeCompare(b[0]));
 }
 
-interface AckFields {
+export interface AckFields {
   createdBy: string;
   duration: string;
   comment?: string; // absent if the user has not changed it
 }
 
-/* Asks for the duration, the name and a comment. `children` say what is acknowledged. */
-function AckFieldsDialog({
-  title,
-  action,
-  initial,
-  session,
-  submit,
-  close,
-  children,
-}: {
-  title: string;
-  action: string;
-  initial: { durationMs: number; comment: string };
-  session: Session;
-  submit: ((fields: AckFields) => Promise<unknown>) | null; // null disables the button
-  close: () => void;
-  children: ComponentChildren;
-}) {
-  const dialog = useRef<HTMLDialogElement>(null);
-  const [knownAuthor] = useState(session.user ?? loadAuthor());
-  const [author, setAuthor] = useState(knownAuthor);
-  const [durationMs, setDurationMs] = useState(initial.durationMs);
-  const [comment, setComment] = useState<string>();
-  const [mutate, error] = useMutation();
-  useEffect(() => {
-    dialog.current?.showModal();
-    addEventListener("hashchange", close);
-    return () => removeEventListener("hashchange", close);
-  }, []);
-
-  const save = async () => {
-    const createdBy = author.trim();
-    await submit?.({ createdBy, duration: formatExactDuration(durationMs), comment });
-    if (!session.user) saveAuthor(createdBy);
-    close();
-  };
-  return (
-    <dialog ref={dialog} class="ack" onClose={close} aria-label={title}>
-      <form
-        class="silence"
-        onSubmit={(e) => {
-          e.preventDefault();
-          mutate(save);
-        }}
-      >
-        {children}
-        <fieldset>
-          <legend>Duration from now</legend>
-          {ackDurations(session).map((choice) => (
-            <button
-              type="button"
-              aria-pressed={choice === durationMs}
-              onClick={() => setDurationMs(choice)}
-            >
-              {formatExactDuration(choice)}
-            </button>
-          ))}
-          <span class="dim">until {formatTime(now() + durationMs)}</span>
-        </fieldset>
-        <label class="field">
-          Your name
-          <input
-            name="author"
-            required
-            pattern=".*\S.*"
-            autocomplete="username"
-            autofocus={!knownAuthor}
-            readOnly={!!session.user}
-            value={author}
-            onInput={(e) => setAuthor(e.currentTarget.value)}
-          />
-        </label>
-        <label class="field">
-          Comment
-          <input
-            name="comment"
-            placeholder="optional"
-            autofocus={!!knownAuthor}
-            value={comment ?? initial.comment}
-            onInput={(e) => setComment(e.currentTarget.value)}
-          />
-        </label>
-        <ErrorMessage text={error} />
-        <div class="actions">
-          <button class="primary" disabled={!submit}>
-            {action}
-          </button>
-          <button type="button" onClick={close}>
-            Cancel
-          </button>
-        </div>
-      </form>
-    </dialog>
-  );
-}
+const AckFieldsDialog = (props: ComponentProps<typeof import("./ack_dialog").default>) => (
+  <LazyPage quiet load={() => import("./ack_dialog")} {...props} />
+);
 
 function AckDialog({
   load,
@@ -290,7 +197,7 @@ function AckDialog({
 
 /* Gives acknowledgements a new end. The user becomes their author. The duration that is proposed is
  * the shortest from the default upwards that ends later than they do. */
-function ExtendButton({
+export function ExtendButton({
   acks,
   session,
   done,
@@ -325,59 +232,5 @@ function ExtendButton({
         </AckFieldsDialog>
       )}
     </>
-  );
-}
-
-/* The detail page of an acknowledgement. */
-export function AckDetails({
-  silence,
-  session,
-  reload,
-}: {
-  silence: Silence;
-  session: Session;
-  reload: () => void;
-}) {
-  const [mutate, error] = useMutation(reload);
-  const fingerprints = silence.annotations!.ack_alerts.split(","),
-    shown = fingerprints.slice(0, 50);
-  const expired = silence.status.state === "expired";
-  return (
-    <article class="card">
-      <h1>
-        Acknowledgement <span class="dim">{silence.status.state}</span>
-      </h1>
-      <p>
-        <LinkedText text={silence.comment} />
-      </p>
-      <p>
-        By {authorOf(silence)}, from <Time at={silence.startsAt} /> until{" "}
-        <Time at={silence.endsAt} /> (<Time at={silence.endsAt} ago />
-        ).
-      </p>
-      <p>
-        It was created for {alertsCount(fingerprints.length)} and ends for each when that alert
-        resolves.
-      </p>
-      <p class="labels">
-        {shown.map((fp) => (
-          <a class="label" href={`#/alert/${fp}`}>
-            {fp}
-          </a>
-        ))}
-        {fingerprints.length > shown.length && `and ${fingerprints.length - shown.length} more`}
-      </p>
-      {!expired && (
-        <IfMaySilence>
-          <ExtendButton
-            acks={[{ ...silence, expiresAt: silence.endsAt, alerts: fingerprints.length }]}
-            session={session}
-            done={reload}
-          />{" "}
-          <button onClick={() => mutate(() => removeAck(silence.id))}>Unacknowledge</button>
-        </IfMaySilence>
-      )}{" "}
-      <ErrorMessage text={error} />
-    </article>
   );
 }

@@ -18,6 +18,7 @@ import { rankLabels } from "../naming";
 import {
   Copy,
   Empty,
+  LazyPage,
   Loaded,
   Search,
   LinkedText,
@@ -51,7 +52,7 @@ import type {
   Silence,
   SilenceTarget,
 } from "../types";
-import { AckDetails, isAck } from "./ack";
+import { isAck } from "./ack";
 
 const DURATIONS = ["30m", "1h", "2h", "8h", "1d", "3d", "1w"];
 const RECURRING_DURATIONS = ["1w", "30d", "90d", "365d"];
@@ -668,7 +669,14 @@ export function SilencePage({
     <Loaded live={live}>
       {(silence) => {
         if (isAck(silence))
-          return <AckDetails silence={silence} session={session} reload={live.reload} />;
+          return (
+            <LazyPage
+              load={() => import("./ack_details")}
+              silence={silence}
+              session={session}
+              reload={live.reload}
+            />
+          );
         if (edit)
           return (
             <section class="card">
