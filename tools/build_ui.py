@@ -45,7 +45,7 @@ def bundle(args):
             "--entry-names=[name]-[hash]",
             "--chunk-names=[name]-[hash]",
             '--define:process.env.NODE_ENV="production"',
-            "--legal-comments=linked",
+            "--legal-comments=none",  # The licences are served as third-party.txt.
             f"--outdir={out}",
             f"--metafile={meta}",
             "--log-level=warning",
@@ -69,8 +69,7 @@ def bundle(args):
         "third-party.txt": licences(args),
     }
     for name in sorted(os.listdir(out)):
-        if not name.endswith(".LEGAL.txt"):
-            files[name] = open(os.path.join(out, name), "rb").read()
+        files[name] = open(os.path.join(out, name), "rb").read()
     return files
 
 
