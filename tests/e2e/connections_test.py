@@ -355,6 +355,24 @@ def start_with_resolver(config, settings=""):
     )
 
 
+def test_failed_lookup_is_reported_with_the_reason_of_go(resolver):
+    """Go's resolver has one text for NXDOMAIN and another for SERVFAIL."""
+    reasons = {"missing.test": "no such host", "broken.test": "server misbehaving"}
+    resolver.find = {"broken.test": Resolver.FAILURE}.get
+    job = {"job_name": "a", "static_configs": [{"targets": [f"{name}:9" for name in reasons]}]}
+    server = start_with_resolver({"global": {"scrape_interval": "2s"}, "scrape_configs": [job]})
+
+    def errors():
+        targets = get_json(server.port, "/api/v1/targets")["data"]["activeTargets"]
+        return {target["lastError"] for target in targets if target["lastError"]}
+
+    wait_for("both scrapes", lambda: len(errors()) == 2, deadline=30)
+    assert errors() == {
+        f'Get "http://{name}:9/metrics": dial tcp: lookup {name}: {reason}'
+        for name, reason in reasons.items()
+    }
+
+
 def test_retry_avoids_an_address_that_accepts_and_hangs(resolver):
     """The name is not ASCII, and exists only in its Punycode form."""
     endpoint, hanging = Endpoint("webhook", False), "127.0.0.3"

@@ -135,8 +135,8 @@ static void invalid_url_is_rejected(void **state)
 static void unknown_host_is_reported_as_failed_lookup(void **state)
 {
     (void)state;
-    assert_str(GET(STR("http://nope.invalid/"))->error,
-               "Get \"http://nope.invalid/\": dial tcp: lookup nope.invalid: no such host");
+    assert_failed_lookup(GET(STR("http://nope.invalid/"))->error,
+                         "Get \"http://nope.invalid/\": dial tcp: lookup nope.invalid");
 }
 
 static void header_value_with_line_break_is_rejected(void **state)
@@ -656,7 +656,8 @@ static void proxy_from_environment_applies_http_proxy_and_no_proxy(void **state)
     const struct call *direct = GET(STR("http://a.skip.invalid/"), .config = &config);
 
     assert_contains(proxied->error, "proxyconnect tcp: dial tcp 127.0.0.1:1");
-    assert_contains(direct->error, "lookup a.skip.invalid: no such host");
+    assert_failed_lookup(direct->error,
+                         "Get \"http://a.skip.invalid/\": dial tcp: lookup a.skip.invalid");
     unset_libcurl_proxy_variables();
 }
 

@@ -70,7 +70,7 @@ static void unknown_dns_name_error_matches_go(void **state)
     dns_resolve(dns, STR("nope.invalid"), /*port=*/7, MONO_NEVER, on_done, &a);
     wait_done(loop, &a);
     assert_int_equal(a.count, 0);
-    assert_string_equal(a.err.text, "lookup nope.invalid: no such host");
+    assert_failed_lookup(err_text(&a.err), "lookup nope.invalid");
 
     dns_resolve(dns, STR(""), /*port=*/7, MONO_NEVER, on_done, &b);
     wait_done(loop, &b);

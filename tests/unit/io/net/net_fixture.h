@@ -17,6 +17,17 @@
 
 #define FIXTURE_DEADLINE_MS 10000
 
+/* Asserts that an error is `start` followed by the reason for which a name below .invalid was not
+ * resolved. The reason depends on whether the machine can reach a name server, so
+ * tests/e2e/connections_test.py checks each one with a name server of its own. */
+#define assert_failed_lookup(error, start)                                                         \
+    do {                                                                                           \
+        const struct str error_ = (error);                                                         \
+        if (!str_eq(error_, STR(start ": no such host")) &&                                        \
+            !str_eq(error_, STR(start ": server misbehaving")))                                    \
+            fail_msg("\"%.*s\" is not the expected error of a lookup", STR_ARG(error_));           \
+    } while (0)
+
 static inline int dial(uint16_t port)
 {
     struct sockaddr_in sa = { .sin_family = AF_INET,

@@ -294,9 +294,8 @@ static void unknown_smarthost_is_named_in_the_error(void **state)
     (void)state;
     struct delivery delivery = { .job.host = STR("nope.invalid") };
     deliver(&delivery, /*port=*/25, /*timeout_ms=*/0);
-    assert_string_equal(
-        delivery.result.err.text,
-        "establish connection to server: dial tcp: lookup nope.invalid: no such host");
+    assert_failed_lookup(err_text(&delivery.result.err),
+                         "establish connection to server: dial tcp: lookup nope.invalid");
 }
 
 static void missing_ca_file_is_a_permanent_error(void **state)
