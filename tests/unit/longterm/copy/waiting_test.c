@@ -461,6 +461,18 @@ static void rules_wait_unless_an_alert_could_expire(void **state)
     }
 }
 
+/* A combined replica stores its own alerts, so no Alertmanager can let them expire. */
+static void combined_rules_wait_after_any_downtime(void **state)
+{
+    const int64_t downtimes_s[] = { 90, 91, 239, 240 };
+    for (size_t i = 0; i < ARRAY_LEN(downtimes_s); i++) {
+        reset(state);
+        w.start.newest_sample = START - downtimes_s[i] * SECOND;
+        run_until(SECOND);
+        assert_true(all_rules_wait());
+    }
+}
+
 /* ---- Random peers ---- */
 
 static int64_t random_time(struct rng *rng)
@@ -544,6 +556,7 @@ int main(void)
         cmocka_unit_test_setup(named_peer_fails_only_until_a_replica_answers, reset),
         cmocka_unit_test_setup(lost_peer_counts_as_ready_for_30_seconds, reset),
         cmocka_unit_test_setup(rules_wait_unless_an_alert_could_expire, reset),
+        cmocka_unit_test_setup(combined_rules_wait_after_any_downtime, reset),
         cmocka_unit_test_setup(copy_completes_after_any_behaviour_of_peers, reset),
     };
     return cmocka_run_group_tests(tests, NULL, reset);
