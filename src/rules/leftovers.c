@@ -20,6 +20,7 @@ struct leftovers {
     struct int_map64 keys; /* The set of their key_of(). */
     wall_ms times[TIMES_MAX];
     size_t times_count;
+    struct err error; /* The last one. The check continues after an error. */
 };
 
 static uint64_t key_of(struct rule_eval *eval, struct labels labels)
@@ -43,9 +44,8 @@ static void find_leftovers(struct rule_eval *eval, struct querier *querier, stru
                             .value = eval->rule->spec.name };
     const struct matchers matchers = { &name, 1 };
     const struct select_hints hints = { .unsorted = true };
-    struct err ignored = { 0 };
     struct series_set *set;
-    if (!querier_select(querier, &matchers, &hints, &set, &ignored))
+    if (!querier_select(querier, &matchers, &hints, &set, &out->error))
         return;
 
     const int64_t interval_ms = eval->group->spec.interval_ms;
@@ -55,9 +55,9 @@ static void find_leftovers(struct rule_eval *eval, struct querier *querier, stru
     struct columns samples = { 0 };
     struct series *series;
     set->may_reuse = true;
-    while (series_set_next(set, &series, &ignored) && series) {
+    while (series_set_next(set, &series, &out->error) && series) {
         columns_reset(&samples);
-        if (!series_read(series, querier->mint, querier->maxt, &samples, &ignored))
+        if (!series_read(series, querier->mint, querier->maxt, &samples, &out->error))
             continue;
         const struct newest_samples newest = columns_newest(&samples);
         if (!newest.is_live || newest.last_at == eval->query_ms)
@@ -73,22 +73,25 @@ static void find_leftovers(struct rule_eval *eval, struct querier *querier, stru
 }
 
 /* Ends the leftovers that the rule yields for `time`. */
-static void end_own_series(struct rule_eval *eval, const struct leftovers *leftovers, wall_ms time)
+static void end_own_series(struct rule_eval *eval, struct leftovers *leftovers, wall_ms time)
 {
     const struct append_options options = { .discard_out_of_order = true, .may_be_rejected = true };
-    struct err ignored = { 0 };
+    struct err err = { 0 };
     struct promql_result *result = NULL;
     struct rule_elements elements;
     struct appender *appender;
-    if (rule_query(eval, eval->rule->expr, time, &result, &elements, &ignored) &&
-        storage_appender(eval->env->local_storage, &options, &appender, &ignored)) {
+    bool ok = rule_query(eval, eval->rule->expr, time, &result, &elements, &err) &&
+              storage_appender(eval->env->local_storage, &options, &appender, &err);
+    if (ok) {
         for (size_t i = 0; i < elements.n; i++) {
             const struct labels labels = rule_recorded_labels(eval, &elements.v[i]);
             if (int_map64_get(&leftovers->keys, key_of(eval, labels)))
                 append_sample(appender, &(series_ref){ 0 }, &labels, eval->query_ms, stale_nan());
         }
-        (void)!append_commit(appender, &ignored);
+        ok = append_commit(appender, &err);
     }
+    if (!ok)
+        err_copy(&leftovers->error, &err);
     promql_result_free(result);
 }
 
@@ -110,16 +113,20 @@ void rule_end_leftovers(struct rule_eval *eval)
     const struct rule_env *env = eval->env;
     const int64_t lookback_ms =
         env->query.lookback_ms > 0 ? env->query.lookback_ms : PROMQL_LOOKBACK_MS;
-    struct err ignored = { 0 };
-    struct querier *querier;
-    if (!storage_querier(env->local_storage, &eval->arena, eval->query_ms - lookback_ms,
-                         eval->query_ms, &querier, &ignored))
-        return;
-
     struct leftovers leftovers = { 0 };
-    find_leftovers(eval, querier, &leftovers);
-    querier_close(querier);
+    struct querier *querier;
+    if (storage_querier(env->local_storage, &eval->arena, eval->query_ms - lookback_ms,
+                        eval->query_ms, &querier, &leftovers.error)) {
+        find_leftovers(eval, querier, &leftovers);
+        querier_close(querier);
+    }
     for (size_t i = 0; i < leftovers.times_count; i++)
         end_own_series(eval, &leftovers, leftovers.times[i]);
     int_map64_deinit(&leftovers.keys);
+
+    if (leftovers.error.code != ERR_NONE && leftovers.error.code != ERR_CANCELLED) {
+        rule_report(eval, "Failed to mark the series of a recording rule as stale after a restart",
+                    &leftovers.error, NULL);
+        rule_stats_record_staleness_failure(eval->group);
+    }
 }

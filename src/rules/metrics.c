@@ -9,7 +9,7 @@ struct rule_stats {
     struct metric_vec *scheduled, *missed, *evaluations, *failures;
     struct metric_vec *interval, *last_evaluation, *last_duration, *rule_duration_sum,
         *restore_duration, *rules, *samples, *without_series;
-    struct counter expansions, expansion_failures;
+    struct counter expansions, expansion_failures, staleness_failures;
 };
 
 static const double seconds_bounds[] = { 0.01, 0.1, 1, 10 };
@@ -66,6 +66,8 @@ static const struct metric_desc descs[] = {
     METRIC(COUNTER, struct rule_stats, expansion_failures,
            "prometheus_template_text_expansion_failures_total",
            "Label and annotation templates of alerting rules that ended in an error."),
+    METRIC(COUNTER, struct rule_stats, staleness_failures, "tocsin_rule_staleness_failures_total",
+           "Times that a recording rule failed to mark its ended series as stale after a restart."),
 };
 
 struct rule_stats *rule_stats_new(struct metric_registry *registry)
@@ -192,4 +194,10 @@ void rule_stats_record_expansion(struct rule_group *group, bool failed)
         return;
     counter_add_shared(&stats->expansions, 1);
     counter_add_shared(&stats->expansion_failures, failed);
+}
+
+void rule_stats_record_staleness_failure(struct rule_group *group)
+{
+    if (group->counters.all)
+        counter_add_shared(&group->counters.all->staleness_failures, 1);
 }

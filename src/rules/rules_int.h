@@ -217,7 +217,7 @@ struct labels rule_recorded_labels(struct rule_eval *eval, const struct rule_ele
 bool rule_leftovers_are_due(const struct rule_eval *eval);
 
 /* Writes staleness markers for the series that a recording rule produced before this process
- * evaluated it, and has not written now. Errors are ignored (leftovers.c). */
+ * evaluated it, and has not written now. It logs and counts a failure (leftovers.c). */
 void rule_end_leftovers(struct rule_eval *eval);
 
 /* Returns how far the queries and the samples of a group lie before its evaluations. */
@@ -308,5 +308,6 @@ void rule_stats_record_group(struct rule_group *group, const struct rule_tick *t
                              double rules_seconds, size_t samples);
 void rule_stats_record_restore(struct rule_group *group, double seconds);
 void rule_stats_record_expansion(struct rule_group *group, bool failed);
+void rule_stats_record_staleness_failure(struct rule_group *group);
 
 #endif
