@@ -104,6 +104,7 @@ nav:
     - developers/internals/replication.md
     - developers/internals/gossip.md
     - developers/internals/isolation.md
+    - developers/internals/locks.md
     - developers/internals/admission.md
     - developers/internals/connections.md
     - developers/internals/caches.md

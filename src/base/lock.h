@@ -1,7 +1,7 @@
 /* Mutexes and reader-writer locks. These wrap the pthread functions and abort if one fails.
  *
- * The comment on each lock must state what it protects and its position in the lock order. To avoid
- * deadlocks, a thread acquires locks only in that order. Locks are not recursive. */
+ * Each lock's comment gives its rank (docs/developers/internals/locks.md). To avoid deadlocks, a
+ * thread that holds a lock acquires only locks of a higher rank. Locks are not recursive. */
 #ifndef TOCSIN_BASE_LOCK_H
 #define TOCSIN_BASE_LOCK_H
 

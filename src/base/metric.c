@@ -213,7 +213,7 @@ struct metric_vec {
     const struct metric_desc *desc;
     size_t labels_count;
     struct str label_names[METRIC_LABELS_MAX];
-    struct mutex lock; /* Protects children, count and capacity. */
+    struct mutex lock; /* Protects children, count and capacity. Rank 10. */
     struct child **children;
     size_t count, capacity;
 };
@@ -421,7 +421,7 @@ struct registry_entry {
 };
 
 struct metric_registry {
-    struct mutex lock; /* Protects the fields below. It is acquired before the lock of a vector. */
+    struct mutex lock; /* Protects the fields below. Rank 1. */
     struct group *groups;
     size_t groups_count, groups_capacity;
     struct registry_entry *entries; /* Sorted by metric name. */

@@ -22,7 +22,8 @@ struct load_status {
     void (*changed)(void *arg, enum config_scope failing);
     void *arg;
 
-    struct mutex lock; /* Protects the remaining fields, and is held while `changed` runs. */
+    /* Protects the remaining fields, and is held while `changed` runs. Rank 9. */
+    struct mutex lock;
     enum config_scope failing;
     wall_ms at[LOAD_PARTS];
     struct buf errors[LOAD_PARTS];

@@ -24,7 +24,7 @@ struct cached_result {
 };
 
 struct result_cache {
-    struct mutex lock; /* Protects the rest and the entries' links. No lock is taken inside it. */
+    struct mutex lock; /* Protects the rest and the entries' links. Rank 9. */
     struct map by_key;
     TAILQ_HEAD(, cached_result) lru; /* The least recently used entry comes first. */
     size_t max_bytes;

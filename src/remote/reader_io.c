@@ -12,7 +12,7 @@
 struct remote_reader {
     struct remote_reader_options options;
     struct http_blocking *http;
-    struct mutex lock; /* Protects the fields below. Lock rank 1. */
+    struct mutex lock; /* Protects the fields below. Rank 2. */
     const struct remote_read_config *configs;
     size_t configs_count;
     struct labels external;

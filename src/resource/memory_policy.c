@@ -38,7 +38,7 @@ struct memory_policy {
     struct memory_probe probe;
     _Atomic uint64_t limit_bytes; /* It changes only under the lock. */
 
-    struct mutex lock; /* Protects the remaining fields. Only the lock of a cache ranks below it. */
+    struct mutex lock; /* Protects the remaining fields. Rank 8. */
     uint64_t measured_bytes, base_bytes, reserved_bytes, peak_bytes, other_process_bytes;
     uint64_t senders_bytes; /* Part of measured_bytes. */
     mono_ms measure_at, reclaim_at;

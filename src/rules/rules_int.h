@@ -129,7 +129,7 @@ struct rule_group {
     _Atomic rule_time overdue_at; /* See M4 in manager.c. */
     atomic_bool has_kept_up;      /* See rule_group_has_kept_up(). */
 
-    struct mutex lock; /* Protects the fields that other threads read. It is a leaf lock. */
+    struct mutex lock; /* Protects the fields that other threads read. Rank 4. */
     double evaluation_s;
     rule_time evaluated_at;
 };

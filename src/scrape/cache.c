@@ -24,7 +24,7 @@ _Static_assert(UINT8_MAX - ROUNDS_FORGOTTEN > FAMILY_ROUNDS, "recent rounds must
 
 /* The names, help texts and units of all targets, most of which expose the same families. */
 static struct {
-    struct mutex lock;
+    struct mutex lock;    /* Protects `table`. Rank 9. */
     struct symtab *table; /* Created on first use. */
 } shared_texts = { .lock = MUTEX_INIT };
 

@@ -62,7 +62,7 @@ struct scrape_cache {
     size_t good_count;   /* The number of lines and families after the last complete response. */
 
     /* Protects the families against readers on other threads. The scraping thread acquires it only
-     * to write. Only the lock of the shared texts is acquired under it. */
+     * to write. Rank 4. */
     struct mutex families_lock;
     struct family *families;
     size_t families_count, families_capacity;

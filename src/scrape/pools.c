@@ -31,7 +31,7 @@ struct pool {
 struct scrape_pools {
     struct scrape_pools_options options;
 
-    /* Protects the pools and their lists against readers. It is acquired before a target's lock. */
+    /* Protects the pools and their lists against readers. Rank 2. */
     struct mutex lock;
     struct pool **items; /* Sorted by name. */
     size_t count;

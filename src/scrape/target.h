@@ -36,7 +36,7 @@ struct target {
     _Atomic wall_ms stored_at;
     _Atomic uint64_t successes;
 
-    struct mutex lock; /* Protects the fields below. */
+    struct mutex lock; /* Protects the fields below. Rank 3. */
     enum target_health health;
     struct str last_error; /* Heap-allocated. Empty if the last scrape succeeded. */
 

@@ -36,7 +36,7 @@ struct queriers {
     struct queriers_stats stats;
     atomic_size_t next_index;
 
-    /* Protects the resolved names of all peers, and is held during DNS lookups. Rank: 20. */
+    /* Protects the resolved names of all peers, and is held during DNS lookups. Rank 1. */
     struct mutex lock;
 };
 

@@ -148,7 +148,7 @@ struct sidecar {
     int64_t min_time_ms; /* --min-time */
     bool min_time_is_relative;
 
-    struct mutex lock;    /* Protects `labels` and `mint`. Rank: 10. */
+    struct mutex lock;    /* Protects `labels` and `mint`. Rank 9. */
     struct labels labels; /* Owned; created by labels_dup(). */
     int64_t mint;         /* The oldest sample of Prometheus. */
 

@@ -1,7 +1,7 @@
 /* The internal state of the TSDB, shared by the files in this directory.
  *
- * There are two locks. `work` (rank 1) is held by every operation that changes files: maintenance,
- * deletion, tombstone cleaning and snapshots. `blocks_lock` (rank 8) protects the list of blocks
+ * There are two locks. `work` is held by every operation that changes files: maintenance,
+ * deletion, tombstone cleaning and snapshots. `blocks_lock` protects the list of blocks
  * and the tail positions, and is held only while they are copied or replaced. */
 #ifndef TOCSIN_TSDB_DB_INT_H
 #define TOCSIN_TSDB_DB_INT_H
@@ -61,8 +61,8 @@ struct tsdb {
     /* The active retention limits. The values in `options` are only the initial ones. */
     _Atomic int64_t retention_ms;
     _Atomic uint64_t retention_bytes;
-    struct mutex work;
-    struct mutex blocks_lock;
+    struct mutex work;        /* Rank 1. */
+    struct mutex blocks_lock; /* Rank 9. */
     struct block **blocks;
     size_t blocks_count;
     struct tail_positions tail_positions;

@@ -20,7 +20,7 @@ struct v1_client {
 
 /* To create an empty list, zero it and initialize the lock. */
 struct v1_clients {
-    struct mutex lock; /* Protects the other members. No lock is taken while it is held. */
+    struct mutex lock;                  /* Protects the other members. Rank 9. */
     struct v1_client v[V1_CLIENTS_MAX]; /* The most recent one is first. */
     size_t n;
 };

@@ -21,7 +21,7 @@ struct ranking {
 };
 
 struct query_monitor {
-    struct mutex lock; /* Protects all following fields. Rank: leaf. */
+    struct mutex lock; /* Protects all following fields. Rank 9. */
     struct rng ids;
     TAILQ_HEAD(, active_query) active; /* In order of arrival. */
     struct ranking rankings[QUERY_COSTS];

@@ -1,7 +1,6 @@
 /* Reloads the web configuration and the access file. The last valid version of each is kept, and a
  * new version of one is validated together with that of the other. One lock protects those
- * versions, the authentication settings and the TLS context. No other lock is acquired while it is
- * held.
+ * versions, the authentication settings and the TLS context.
  *
  * Every request checks the files, and a changed size or modification time causes an immediate
  * reload. Timestamps can be preserved (cp -p, restored backups, mounted secrets), so the contents
@@ -44,7 +43,7 @@ struct watched_file {
 
 struct web_access {
     struct fs *fs;
-    struct mutex lock;
+    struct mutex lock; /* Rank 9. */
     struct watched_file config_file, access_file;
     struct web_config config;               /* The last valid version of config_file. */
     struct web_access_file access_settings; /* The last valid version of access_file. */

@@ -76,7 +76,7 @@ struct worker {
     const _Atomic bool *stop;
 };
 struct grpc_client {
-    struct mutex lock; /* Protects idle_workers. Rank: 1. */
+    struct mutex lock; /* Protects idle_workers. Rank 9. */
     struct worker *idle_workers;
     struct grpc_observer observer;
 };

@@ -91,7 +91,7 @@ struct stream {
     bool has_response;        /* The response headers have been submitted. */
     struct loop_call wake;
 
-    struct mutex lock; /* Protects the remaining fields. Rank: 60. */
+    struct mutex lock; /* Protects the remaining fields. Rank 9. */
     struct cond room;
     struct buf out;
     size_t sent_bytes; /* The number of bytes of out that were passed to nghttp2. */
@@ -112,7 +112,7 @@ struct grpc_server {
     size_t connections_max;
     atomic_bool has_shed; /* A connection was shed since close_shed_connections() last ran. */
     struct loop_call stop;
-    struct mutex lock; /* Protects unfinished_calls and stopped. Rank: 61. */
+    struct mutex lock; /* Protects unfinished_calls and stopped. Rank 9. */
     struct cond changed;
     size_t unfinished_calls;
     bool stopped;        /* No further calls are dispatched. */

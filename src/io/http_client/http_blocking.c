@@ -15,7 +15,7 @@ struct pooled_client {
     uint64_t resets; /* The pool's count when this client was last used. */
 };
 struct http_blocking {
-    struct mutex lock; /* Protects the free list. Lock rank: 1. */
+    struct mutex lock; /* Protects the free list. Rank 9. */
     struct pooled_client *free;
     struct buf name, user_agent;
     _Atomic uint64_t resets;

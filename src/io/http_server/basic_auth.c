@@ -46,13 +46,13 @@ struct http_auth {
     struct access_policy policy;
     struct str broken; /* See struct http_auth_spec. */
 
-    struct mutex rate_lock; /* Protects rate_tokens and rate_at_ns. */
+    struct mutex rate_lock; /* Protects rate_tokens and rate_at_ns. Rank 9. */
     double rate_tokens;
     int64_t rate_at_ns;
     int64_t rate_interval_ns;
     uint64_t rate_burst;
 
-    struct mutex cache_lock; /* Protects the two caches. */
+    struct mutex cache_lock; /* Protects the two caches. Rank 9. */
     struct digests verified; /* Verified passwords. */
     struct digests
         verified_by_address; /* Verified passwords combined with the address that sent them. */
@@ -237,7 +237,7 @@ void basic_auth_add_headers(const struct http_auth *auth, struct http_response *
 /* ---- Password worker ---- */
 
 struct password_worker {
-    struct mutex lock; /* Protects all fields below. No other lock is acquired under it. */
+    struct mutex lock; /* Protects all fields below. Rank 9. */
     struct cond changed;
     struct password_check *head, **tail;
     size_t waiting_count;

@@ -66,7 +66,7 @@ struct transfer {
     bool streaming; /* The transfer is in stage 2. */
 
     struct loop_call start_call, wait_call, end_call;
-    struct mutex lock; /* Protects the two flags. It is acquired before the server's lock. */
+    struct mutex lock; /* Protects the two flags. Rank 6. */
     bool waiting;      /* The connection is paused until the socket is readable. */
     bool ended;        /* The server has ended the response, so the exchange is no longer valid. */
 };

@@ -212,7 +212,7 @@ struct worker_queue {
     const char *name;
     size_t threads_max;
 
-    /* Protects the fields below. It may be acquired while the server lock is held. */
+    /* Protects the fields below. Rank 9. */
     struct mutex lock;
     struct cond changed;
     TAILQ_HEAD(, exchange) waiting;
@@ -255,7 +255,7 @@ struct http_server {
     struct acceptor acceptor;
 
     /* Protects the lists and the marked fields of each connection. It is acquired before
-     * libmicrohttpd's own locks. */
+     * libmicrohttpd's own locks. Rank 7. */
     struct mutex lock;
 
     /* Signalled when a connection closes or resumes, or when the last exchange ends. */

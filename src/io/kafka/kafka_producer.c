@@ -137,7 +137,7 @@ struct kafka_producer {
     struct tls_client *tls; /* NULL for plain text. */
 
     /* The lock protects the issuers that brokers have sent recently, and the next one to replace.
-     * They are not trusted, so it is harmless that all brokers share them. */
+     * They are not trusted, so it is harmless that all brokers share them. Rank 9. */
     struct mutex issuers_lock;
     struct buf issuers[ISSUERS_MAX];
     size_t next_issuer;

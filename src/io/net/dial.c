@@ -67,7 +67,7 @@ struct failure {
     mono_ms expires;
 };
 
-static struct mutex failures_lock = MUTEX_INIT; /* Protects both tables. It is a leaf lock. */
+static struct mutex failures_lock = MUTEX_INIT; /* Protects both tables. Rank 9. */
 static struct failure failures[FAILURE_SLOTS];
 static uint64_t substitutes[FAILURE_SLOTS]; /* The hashes of the addresses. */
 

@@ -98,9 +98,8 @@ struct dns {
 };
 
 static struct {
-    /* Protects the pools, their questions and the result of each lookup.
-     * A completion is posted only under this lock, so the loop of a cancelled lookup is never
-     * used. */
+    /* Protects the pools, their questions and the result of each lookup. A completion is posted
+     * only under this lock, so the loop of a cancelled lookup is never used. Rank 9. */
     struct mutex lock;
     struct cond queued; /* Wakes the standby threads. */
     struct pool pools[DNS_POOLS];

@@ -26,7 +26,7 @@
 enum { CHECK_INTERVAL_SECONDS = 1 };
 
 static struct {
-    struct mutex lock;               /* Protects the other fields. It is a leaf lock. */
+    struct mutex lock;               /* Protects the other fields. Rank 9. */
     TAILQ_HEAD(, dns_watch) watches; /* The oldest is first. */
     int64_t timeout_ms;
     bool is_running;

@@ -35,7 +35,7 @@ struct command {
     struct err err;
     struct loop_call completion;
 
-    /* Protects the following fields. Only the loop's queue is locked while it is held. */
+    /* Protects the following fields. Rank 9. */
     struct mutex lock;
     pid_t pid; /* Not 0 from the start of the process until it is reaped, so it is safe to kill. */
     bool cancelled, finished;

@@ -69,7 +69,7 @@ struct file_set {
 
 static struct {
     /* Protects the pool, the files and the entries. A worker posts to a loop only while it holds
-     * this lock, so the loop of a set that has been freed is never used. It is a leaf lock. */
+     * this lock, so the loop of a set that has been freed is never used. Rank 9. */
     struct mutex lock;
     struct cond work, finished;
     TAILQ_HEAD(, file) queue;

@@ -24,7 +24,7 @@ METRIC_GLOBAL(COUNTER, dropped_lines, "tocsin_log_lines_dropped_total",
 static char buffers[2][LOG_QUEUE_BYTES];
 
 struct log_queue {
-    pthread_mutex_t lock; /* Protects this struct and the filling buffer. It is a leaf lock. */
+    pthread_mutex_t lock; /* Protects this struct and the filling buffer. Rank 10. */
     pthread_cond_t filled, written;
     bool enabled, started;
     unsigned filling; /* The index of the buffer that receives lines. */

@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <sys/wait.h>
 
-static struct mutex lock = MUTEX_INIT; /* Protects the list. It is a leaf lock. */
+static struct mutex lock = MUTEX_INIT; /* Protects the list. Rank 9. */
 static LIST_HEAD(, process_claim) claims;
 
 void orphans_add_claim(struct process_claim *claim)

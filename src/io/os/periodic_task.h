@@ -24,7 +24,7 @@ struct periodic_task {
     void *arg;
     struct thread thread;
 
-    struct mutex lock; /* Protects the following fields. Rank: leaf. */
+    struct mutex lock; /* Protects the following fields. Rank 9. */
     struct cond changed;
     int64_t due_ms; /* The monotonic time of the next run, or PERIODIC_SUSPEND. */
     bool stopping;

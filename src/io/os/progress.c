@@ -6,8 +6,7 @@
 #include "base/log.h"
 #include "base/minmax.h"
 
-/* Protects the variables below and the plain fields of each record. Only the log is used under it.
- */
+/* Protects the variables below and the plain fields of each record. Rank 9. */
 static struct mutex lock = MUTEX_INIT;
 static struct progress *monitored;
 static mono_ms last_check;

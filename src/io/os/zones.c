@@ -1,4 +1,4 @@
-/* Implements the time zone cache as a map protected by a leaf lock.
+/* Implements the time zone cache as a map protected by a lock.
  * Failed lookups are not cached, so a template cannot fill the map with invalid names. */
 #include "io/os/zones.h"
 
@@ -9,7 +9,7 @@
 
 #include <stdlib.h>
 
-static struct mutex zones_lock = MUTEX_INIT;
+static struct mutex zones_lock = MUTEX_INIT; /* Protects `zones`. Rank 9. */
 static struct map zones;
 static struct arena names; /* Holds the keys of the map. */
 

@@ -66,7 +66,7 @@ static struct {
 /* Loads the library unless it is loaded already. It is never unloaded. */
 static bool load_library(struct err *err)
 {
-    static struct mutex lock = MUTEX_INIT; /* Protects `loaded` and the writes to `lib`. */
+    static struct mutex lock = MUTEX_INIT; /* Protects `loaded` and the writes to `lib`. Rank 9. */
     static bool loaded;
 
     mutex_lock(&lock);
@@ -129,7 +129,7 @@ struct zookeeper_watch {
     struct buf addresses; /* The connection string: "ip:port,ip:port". */
     struct err lookup_error;
 
-    /* Protects all following fields. It is not held during a library call or a callback. */
+    /* Protects all following fields. It is not held during a library call or a callback. Rank 9. */
     struct mutex lock;
     struct cond changed;
     struct refcount refs; /* One for the owner, and one while the reader runs. */

@@ -15,7 +15,7 @@ struct bucket_credentials {
     struct http_blocking *blocking;
     struct fs *fs;
 
-    /* Protects the provider and is held during an exchange. Lock rank: 0. */
+    /* Protects the provider and is held during an exchange. Rank 3. */
     struct mutex lock;
     struct credential_provider *provider;
 };

@@ -13,7 +13,7 @@ struct s3_bucket {
     struct sigv4_config aws;
     struct google_identity google;
     struct buf sse_key;
-    struct mutex lock; /* guards region. Rank: 0 */
+    struct mutex lock; /* Protects `region`. Rank 9. */
     struct buf region;
 };
 

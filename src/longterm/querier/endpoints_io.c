@@ -23,7 +23,7 @@ struct configured { /* The endpoints from options and files. */
 struct endpoints {
     struct endpoints_options options;
     struct periodic_task task;
-    struct mutex lock; /* Protects `view` and `published`. Rank: 30. */
+    struct mutex lock; /* Protects `view` and `published`. Rank 9. */
     struct cond on_publish;
     struct endpoints_view *view;
     bool published;

@@ -49,7 +49,7 @@ struct shipper {
     struct shipper_options options;
     struct arena texts;
     struct str file;
-    struct mutex lock; /* Protects `done`. Rank: 20. */
+    struct mutex lock; /* Protects `done`. Rank 9. */
     struct done_list done;
     struct buf written;          /* The current contents of the file. */
     struct bucket_blocks remote; /* The blocks of the bucket, listed only for overlap checks. */

@@ -23,8 +23,7 @@ struct cached_block {
     struct block *block; /* Reading its chunks downloads the missing pages. */
     struct fetched_file *files;
     size_t files_count, files_capacity;
-    struct mutex
-        lock; /* Protects the read-ahead state, `next_page` and `read_ahead_pages`. Rank: 45. */
+    struct mutex lock;         /* Protects the next two fields. Rank 9. */
     uint64_t next_page;        /* The page that follows the last request. */
     unsigned read_ahead_pages; /* The current size of the read-ahead. */
     _Atomic uint64_t bytes;    /* The number of bytes in the directory. */

@@ -22,7 +22,7 @@ struct block_entry { /* A block, shared by all views that contain it. */
     struct block_entry *next; /* Links blocks that are in no view but still have readers. */
     struct ulid ulid;
     struct refcount refs;
-    struct mutex lock; /* Protects `fetched`. Rank: 40. */
+    struct mutex lock; /* Protects `fetched`. Rank 2. */
     struct cached_block *fetched;
 
     /* The block was downloaded again since the last sync. Further attempts wait, because the copy
@@ -73,7 +73,7 @@ struct bucket_store {
     struct buf dir;
     struct bucket_blocks all; /* Used only by the sync. */
     struct arena owner_arena; /* Holds all.owner. */
-    struct mutex lock;        /* Protects `view` and `retired`. Rank: 30. */
+    struct mutex lock;        /* Protects `view` and `retired`. Rank 1. */
     struct view *view;
     struct block_entry *retired;
     bool closing; /* The store is being freed, and cached files are kept for the next process. */

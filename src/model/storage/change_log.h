@@ -5,7 +5,7 @@
  * ascending timestamps. When the list is full, it merges neighbors, which can only make an answer
  * earlier than necessary.
  *
- * All functions may be called on any thread. The lock is a leaf in the lock order. */
+ * All functions may be called on any thread. */
 #ifndef TOCSIN_MODEL_STORAGE_CHANGE_LOG_H
 #define TOCSIN_MODEL_STORAGE_CHANGE_LOG_H
 
@@ -17,7 +17,7 @@
 #define CHANGE_LOG_ENTRIES 256
 
 struct change_log {
-    struct mutex lock;
+    struct mutex lock; /* Protects the other fields. Rank 9. */
     uint64_t version;
     size_t n;
 

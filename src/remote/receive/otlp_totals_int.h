@@ -24,7 +24,7 @@
 struct otlp_totals {
     size_t bytes_max;
 
-    /* Protects the following fields. Lock rank 0, acquired before the locks of storage. */
+    /* Protects the following fields. Rank 1. */
     struct mutex lock;
     struct map series;
     size_t bytes;

@@ -23,7 +23,7 @@ struct receive_cache_table {
     size_t count, capacity;
 };
 struct receive_cache {
-    /* Protects all fields. Lock rank 1; no other lock is acquired while it is held. */
+    /* Protects all fields. Rank 9. */
     struct mutex lock;
     struct receive_cache_table current,
         previous;  /* An entry found in `previous` is copied to `current`. */

@@ -21,7 +21,7 @@ struct buffered_request {
     wall_ms at;
 };
 struct failover_window {
-    /* Protects the list. Lock rank 1; no other lock is acquired while it is held. */
+    /* Protects the list. Rank 9. */
     struct mutex lock;
     struct buffered_request *first, *last; /* The list in order of arrival. */
     struct map64 newest;                   /* The newest request of each sender. */

@@ -36,11 +36,10 @@ struct receiver {
     struct failover_window failover;
     struct otlp_totals totals;
 
-    /* Held while buffered requests are written. Lock rank 0, acquired before the locks of storage.
-     */
+    /* Held while buffered requests are written. Rank 1. */
     struct mutex filling;
 
-    /* Protects `spares`. Lock rank 1; no other lock is acquired while it is held. */
+    /* Protects `spares`. Rank 9. */
     struct mutex spares_lock;
     struct buf spares[SPARE_BUFFERS_MAX];
     size_t spares_count;

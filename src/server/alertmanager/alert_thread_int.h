@@ -39,7 +39,7 @@ struct alert_thread {
     struct loop_timer step_timer, stop_timer, safe_mode_timer;
     struct gauge safe_mode, clean_start; /* Any thread may read them. */
 
-    struct mutex failing_lock; /* Protects failing, which any thread may read. Rank: leaf. */
+    struct mutex failing_lock; /* Protects failing, which any thread may read. Rank 9. */
     struct builtin_failing_receivers failing;
 
     struct history_log *history;

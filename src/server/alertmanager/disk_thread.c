@@ -26,7 +26,7 @@ const size_t disk_metrics_count = ARRAY_LEN(disk_metrics);
 struct lock_attempt {
     struct loop_call call;
     struct storage_lock *lock;
-    struct mutex mutex; /* Protects is_done. Rank: leaf. */
+    struct mutex mutex; /* Protects is_done. Rank 9. */
     struct cond finished;
     bool is_done, ok;
     struct err err;

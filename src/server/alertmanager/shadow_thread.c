@@ -79,7 +79,7 @@ struct shadow_thread {
     struct shadow_compare *compare;
 
     struct buf report_path;
-    struct mutex lock; /* Protects report. Rank: leaf. */
+    struct mutex lock; /* Protects report. Rank 9. */
     struct shadow_report *report;
 };
 

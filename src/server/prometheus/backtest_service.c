@@ -50,7 +50,7 @@ struct run {
 struct backtest_service {
     const struct process *process;
     struct query_pool *pool;
-    struct mutex lock; /* Protects the following fields. It is taken before the pool's lock. */
+    struct mutex lock; /* Protects the following fields. Rank 1. */
     struct run *latest;
     uint64_t started_count;
 };

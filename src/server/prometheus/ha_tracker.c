@@ -22,7 +22,7 @@
 struct ha_service {
     const struct process *process;
     struct buf path;
-    struct mutex lock; /* Protects `tracker` and `changed`. Lock rank 1. */
+    struct mutex lock; /* Protects `tracker` and `changed`. Rank 9. */
     struct ha_tracker *tracker;
     bool changed; /* The elections have changed since the last save. */
 

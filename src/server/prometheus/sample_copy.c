@@ -67,7 +67,8 @@ struct sample_copy {
     struct rng rng;
     struct arena arena; /* It is reset for each run. */
 
-    struct mutex lock; /* Protects these copies from the plan, which only its thread changes. */
+    /* Protects these copies from the plan, which only its thread changes. Rank 9. */
+    struct mutex lock;
     struct copy_status status;
     struct intervals missing, remaining;
 };

@@ -32,7 +32,7 @@ struct scrape_manager {
     struct loop_thread thread;
     struct scraper *scraper;
     struct discovery *discovery;
-    struct mutex logs_lock; /* Protects `logs`. It is never held together with another lock. */
+    struct mutex logs_lock; /* Protects `logs`. Rank 9. */
     struct failure_logs logs;
 };
 

@@ -30,7 +30,7 @@ struct staleness_service {
     mono_ms save_at, busy_until;
     bool has_save_failed;
 
-    struct mutex lock; /* Protects `staleness`. It is acquired before the locks of the storage. */
+    struct mutex lock; /* Protects `staleness`. Rank 1. */
     struct restart_staleness *staleness;
 };
 

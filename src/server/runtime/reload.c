@@ -27,7 +27,7 @@ struct reload {
     size_t count;
     struct reload_overlay overlay; /* Zero if there is none. */
 
-    struct mutex lock;           /* Protects `config` and the five fields after it. Rank: leaf. */
+    struct mutex lock;           /* Protects `config` and the five fields after it. Rank 9. */
     const struct config *config; /* The active configuration. */
     struct api_op **requests;    /* The requests that arrived since the current reload began. */
     size_t requests_count;

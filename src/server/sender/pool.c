@@ -108,7 +108,7 @@ struct sender_pool {
     struct pool_stats stats;
     struct http_client_stats client_stats; /* The senders' values are added to these. */
 
-    struct mutex lock; /* Protects the remaining fields. Rank: leaf. */
+    struct mutex lock; /* Protects the remaining fields. Rank 9. */
     struct buf metrics[LANES], retired_metrics, last_failure;
     struct buf critical_rejections, warning_rejections;
 };

@@ -31,7 +31,7 @@ struct alert_delivery {
     struct notifier_io *io;
     atomic_bool full; /* The warning about a full mailbox has been logged. */
 
-    struct mutex lock;                      /* Protects the four following fields. Rank: leaf. */
+    struct mutex lock;                      /* Protects the four following fields. Rank 9. */
     const struct config *config;            /* The active configuration. */
     const struct alertmanager_config *self; /* In `config`; see find_self(). May be NULL. */
     struct notifier_targets targets;

@@ -21,7 +21,7 @@
 
 struct api_rules {
     struct api_rules_options options;
-    struct mutex lock; /* Protects `groups` and its files. Rank: 1. */
+    struct mutex lock; /* Protects `groups` and its files. Rank 1. */
     struct api_groups groups;
     bool save_failed; /* The last save failed, so the file `groups` is outdated. */
 
@@ -29,7 +29,7 @@ struct api_rules {
     struct buf *unwritten;
     size_t unwritten_count, unwritten_capacity;
 
-    struct mutex inbox_lock; /* Protects the three following fields. Rank: leaf. */
+    struct mutex inbox_lock; /* Protects the three following fields. Rank 9. */
     struct buf inbox;
     bool is_open;   /* The thread runs and may be woken. */
     bool is_posted; /* merge_call is queued. */

@@ -23,7 +23,7 @@ struct query_log {
     struct fs *fs;
     struct active_query_tracker
         *active;       /* NULL if there is no directory or the file could not be opened. */
-    struct mutex lock; /* Protects `file`. It is never held together with another lock. */
+    struct mutex lock; /* Protects `file`. Rank 9. */
     struct fs_file *file;
     struct query_log_stats stats;
     struct query_monitor *monitor;

@@ -58,14 +58,14 @@ struct job_queue {
 struct query_watchdog {
     struct periodic_task periodic;
     bool started;      /* Used only on the main thread. */
-    struct mutex lock; /* Protects the list of pools. It is taken before the lock of a pool. */
+    struct mutex lock; /* Protects the list of pools. Rank 1. */
     struct query_pool *pools;
 };
 
 struct query_pool {
     struct query_pool_options options;
-    struct query_pool *next; /* The next pool of the watchdog. */
-    struct mutex lock; /* Protects all following fields. Rank: above the HTTP server's lock. */
+    struct query_pool *next;   /* The next pool of the watchdog. */
+    struct mutex lock;         /* Protects all following fields. Rank 6. */
     struct cond work, drained; /* Wake a query thread and query_pool_stop(), respectively. */
     struct job_queue rules, clients;
     struct job_list running;

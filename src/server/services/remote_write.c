@@ -16,7 +16,7 @@ struct remote_write_service {
     struct loop *loop;
     struct loop_thread thread;
     struct remote_sender *sender;
-    struct mutex lock; /* Protects `pools` and is held while targets are read. Rank: 1. */
+    struct mutex lock; /* Protects `pools` and is held while targets are read. Rank 1. */
     struct scrape_pools *pools;
 
     /* The end of the WAL when the last configuration was committed. New endpoints start reading

@@ -41,7 +41,7 @@ struct rules_thread {
     struct storage_progress progress;
     mono_ms skips_expire_at; /* The rules to skip are chosen again then, as their ranges move on. */
 
-    struct mutex lock; /* Protects the next two fields and evaluation.workers. Rank: leaf. */
+    struct mutex lock; /* Protects the next two fields and evaluation.workers. Rank 9. */
     struct rule_list *list;
     int64_t free_slots; /* The remaining budget of --rules.max-concurrent-evals. */
 

@@ -69,7 +69,7 @@ struct parent_link {
     clockid_t main_clock;
     struct timespec main_cpu_time;
 
-    struct mutex lock; /* Protects the fields up to gossip_lock. Rank: leaf. */
+    struct mutex lock; /* Protects the fields up to gossip_lock. Rank 9. */
     struct cond received;
     struct message_queue inbox, outbox;
     size_t channel_bytes; /* The bytes that the channel had queued when it was last used. */
@@ -78,7 +78,7 @@ struct parent_link {
     struct buf replicas;       /* The payload of the last MESSAGE_REPLICAS. */
     struct buf alerting_files; /* The payload of the last MESSAGE_ALERTING_FILES. */
 
-    struct mutex gossip_lock; /* Protects the receiver and is held while it runs. */
+    struct mutex gossip_lock; /* Protects the receiver and is held while it runs. Rank 1. */
     void (*receive_gossip)(void *arg, struct str key, struct str bytes);
     void *gossip_arg;
 

@@ -101,10 +101,10 @@ struct supervisor {
         atomic_size_t gossip_bytes; /* Gossip that other threads have posted to this one. */
     } relay;
 
-    struct mutex merge_lock; /* Protects `merge`. Rank: leaf. */
+    struct mutex merge_lock; /* Protects `merge`. Rank 9. */
     struct metrics_merge merge;
 
-    /* Protects the remaining fields, which only the supervisor's thread writes. Rank: leaf. */
+    /* Protects the remaining fields, which only the supervisor's thread writes. Rank 9. */
     struct mutex status_lock;
     struct supervisor_status status; /* Without its strings, which are in the buffers below. */
     struct buf last_failure, conditions;

@@ -8,7 +8,7 @@
  * replaced as a whole. The block list and open queriers share a block by reference count, and the
  * last release closes the files.
  *
- * A block may be read on any thread. tombstones_lock (rank 50) protects only the pointer, because a
+ * A block may be read on any thread. tombstones_lock protects only the pointer, because a
  * published set of tombstones is immutable. A writer or querier belongs to one thread. All
  * timestamps are Unix times in milliseconds. */
 #ifndef TOCSIN_TSDB_BLOCK_BLOCK_H
@@ -37,7 +37,7 @@ struct block {
     struct file_map index_file;
     struct index_reader index;
     struct segments_reader chunks;
-    struct mutex tombstones_lock;
+    struct mutex tombstones_lock; /* Rank 9. */
     struct shared_tombstones *tombstones;
     uint64_t size_bytes;  /* The total size of all files. */
     _Atomic bool corrupt; /* Set when a querier finds corruption. */

@@ -35,7 +35,7 @@ struct summary {
 
 struct counter_cache {
     size_t bytes_max;
-    struct mutex lock;      /* Protects the remaining fields and the summaries. */
+    struct mutex lock;      /* Protects the remaining fields and the summaries. Rank 9. */
     struct map64 summaries; /* By key_of(). */
     size_t bytes;
     int64_t sweep_period;

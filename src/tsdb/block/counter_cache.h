@@ -9,7 +9,7 @@
  * remains useful while the start of a rule's range moves through the block.
  *
  * A full cache accepts nothing until entries expire. Replacing entries would be useless, because
- * rules read them in a cycle. All functions may be called on any thread. The lock is a leaf. */
+ * rules read them in a cycle. All functions may be called on any thread. */
 #ifndef TOCSIN_TSDB_BLOCK_COUNTER_CACHE_H
 #define TOCSIN_TSDB_BLOCK_COUNTER_CACHE_H
 

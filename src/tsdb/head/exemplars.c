@@ -7,7 +7,7 @@
  *   exemplar that arrives late, within the out-of-order window, is inserted at its position in the
  *   list.
  *
- * One lock (rank 45) protects the buffer. Labels are copied, so memory is bounded by the capacity
+ * One lock protects the buffer. Labels are copied, so memory is bounded by the capacity
  * and the limit of 128 label characters per exemplar. */
 #include "tsdb/head/head_int.h"
 
@@ -30,7 +30,7 @@ struct ring_entry {
     size_t prev, next;          /* The neighbors in the series' list, or NONE. */
 };
 struct exemplar_ring {
-    struct mutex lock;
+    struct mutex lock; /* Rank 9. */
     struct ring_entry *entries;
     size_t max, write_at, count;
     struct map by_labels; /* Maps ring_series.key to its struct ring_series. */

@@ -12,10 +12,8 @@
  * The series_ref that callers receive combines the slot and the ref, so that a reference to a
  * removed series is detected.
  *
- * Locks must be acquired in this order (rank in parentheses): committing (7), isolation (10), index
- * (20; protects labels, postings and slots), stripe (25; protects samples), mapper (30), WAL (40),
- * pool (60). A stripe covers runs of 32 consecutive ids. The series of a scrape were created
- * together, so a commit needs few stripe locks.
+ * A stripe covers runs of 32 consecutive ids. The series of a scrape were created together, so a
+ * commit needs few stripe locks.
  *
  * head_collect() removes a series in stages:
  *
@@ -138,7 +136,7 @@ struct old_commit {
     uint32_t slot, commit, before;
 };
 struct stripe {
-    _Alignas(64) struct mutex lock;
+    _Alignas(64) struct mutex lock; /* Protects the samples of its series. Rank 5. */
     struct old_commit *old;
     size_t old_count, old_capacity;
 };
@@ -203,7 +201,7 @@ struct head_gc {
 
 /* The appenders that are kept for reuse (append.c). */
 struct head_appenders {
-    struct mutex lock; /* Protects the other fields (rank 5). */
+    struct mutex lock; /* Protects the other fields. Rank 2. */
     struct head_appender *spare;
     uint16_t created;
 };
@@ -221,7 +219,7 @@ struct head {
     struct change_log changes; /* Covers the blocks too. */
 
     /* The series and their index. */
-    struct rwlock index_lock;
+    struct rwlock index_lock; /* Protects labels, postings and slots. Rank 4. */
     struct memindex index;
     struct sym_pair *pairs; /* Scratch space for the holder of the index write lock. */
     pair_id *pair_numbers;  /* Likewise. */
@@ -252,8 +250,8 @@ struct head {
     struct exemplar_ring *exemplars;
     struct head_appenders appenders;
 
-    /* A commit holds this for reading from its WAL write until its samples are in memory (rank
-     * 7). */
+    /* A commit holds this for reading from its WAL write until its samples are in memory.
+     * Rank 3. */
     struct rwlock committing;
 
     /* This field and the following ones, up to replay_start, are used only by the thread that runs

@@ -10,7 +10,7 @@
  * structures is tagged with the epoch of that moment, and is freed when all users from that epoch
  * or earlier have closed.
  *
- * All functions may be called on any thread. One lock (rank 10) protects the state. */
+ * All functions may be called on any thread. One lock protects the state. */
 #ifndef TOCSIN_TSDB_HEAD_ISOLATION_INT_H
 #define TOCSIN_TSDB_HEAD_ISOLATION_INT_H
 
@@ -42,7 +42,7 @@ struct isolation_user {
 LIST_HEAD(isolation_users, isolation_user);
 
 struct isolation {
-    struct mutex lock;
+    struct mutex lock; /* Rank 9. */
     uint32_t next_commit;
     uint32_t open[OPEN_COMMITS_MAX];
     uint32_t open_count;

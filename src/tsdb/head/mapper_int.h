@@ -6,7 +6,7 @@
  * the WAL also has every sample. While disk writes fail, chunks stay in the buffer; see
  * mapper_pending_bytes().
  *
- * Chunks may be written and read on any thread; one lock (rank 30) protects the state. A file that
+ * Chunks may be written and read on any thread; one lock protects the state. A file that
  * was dropped by truncation stays readable until mapper_free_dropped(). */
 #ifndef TOCSIN_TSDB_HEAD_MAPPER_INT_H
 #define TOCSIN_TSDB_HEAD_MAPPER_INT_H
@@ -29,7 +29,7 @@ struct mapper_file {
 struct mapper {
     struct fs *fs;
     struct path dir;
-    struct mutex lock;
+    struct mutex lock; /* Rank 9. */
 
     /* In ascending order. The last is open for writing unless it is finished. */
     struct mapper_file **files;

@@ -5,8 +5,8 @@
  * lists contain, so they are arrays that grow at the end. The slot locates the
  * series struct and is reused.
  *
- * The caller holds the head's index lock (rank 20): for reading in lookups, and for writing when it
- * adds or removes series. Sorted value lists are built on demand under values_lock (rank 21). */
+ * The caller holds the head's index lock: for reading in lookups, and for writing when it
+ * adds or removes series. Sorted value lists are built on demand under values_lock. */
 #ifndef TOCSIN_TSDB_HEAD_MEMINDEX_INT_H
 #define TOCSIN_TSDB_HEAD_MEMINDEX_INT_H
 
@@ -93,7 +93,7 @@ struct memindex {
     struct numbered_pair *numbered; /* Indexed by pair_id. Element 0 is unused. */
     size_t numbered_capacity;
     pair_id last_number, first_free_number;
-    struct mutex values_lock;
+    struct mutex values_lock; /* Rank 5. */
     size_t dirty_count;
     uint64_t bytes; /* The estimated memory of the symbols and the entries of label pairs. */
 };

@@ -3,7 +3,7 @@
  * fragment the heap. A freed block is reused within its class. head_pool_trim() returns the memory
  * of empty slabs, which any class can then use again.
  *
- * Blocks may be allocated and freed on any thread. Each class has its own lock (rank 60). */
+ * Blocks may be allocated and freed on any thread. Each class has its own lock. */
 #ifndef TOCSIN_TSDB_HEAD_POOL_INT_H
 #define TOCSIN_TSDB_HEAD_POOL_INT_H
 
@@ -17,14 +17,14 @@
 #define POOL_BLOCK_MAX 1536 /* Larger blocks come from the heap. */
 
 struct pool_class {
-    _Alignas(64) struct mutex lock;
-    void *free;    /* The free list, linked through the blocks. */
-    uint8_t *slab; /* The unused part of the newest slab. */
+    _Alignas(64) struct mutex lock; /* Rank 6. */
+    void *free;                     /* The free list, linked through the blocks. */
+    uint8_t *slab;                  /* The unused part of the newest slab. */
     size_t slab_left;
 };
 struct pool {
     struct pool_class classes[POOL_CLASSES];
-    struct mutex slabs_lock;
+    struct mutex slabs_lock; /* Rank 9. */
     void **slabs;
     size_t slabs_count;
     size_t uncut_bytes; /* Unused bytes at the start of the last allocation in `slabs`. */

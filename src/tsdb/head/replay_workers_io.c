@@ -53,7 +53,7 @@ struct replay_workers {
     struct head *head;
     struct replay_buffer *buffers; /* Indexed by segment. */
     size_t buffers_count;
-    struct mutex lock; /* Protects the worker queues, `spare` and `ending` (rank 50). */
+    struct mutex lock; /* Protects the worker queues, `spare` and `ending`. Rank 9. */
     struct batch *spare;
     bool ending;
     struct worker workers[THREADS_MAX];

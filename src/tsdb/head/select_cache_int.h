@@ -6,8 +6,7 @@
  * each hit, series that were created since then are merged in, and removed series are
  * dropped. The whole cache is cleared when it would exceed its limit of ids or text.
  *
- * The functions may be called on any thread, with the head's index lock (rank 20) held for reading.
- * The cache's own lock has rank 22. */
+ * The functions may be called on any thread, with the head's index lock held for reading. */
 #ifndef TOCSIN_TSDB_HEAD_SELECT_CACHE_INT_H
 #define TOCSIN_TSDB_HEAD_SELECT_CACHE_INT_H
 
@@ -31,7 +30,7 @@
 
 struct head;
 struct select_cache {
-    struct mutex lock; /* Protects the other fields. */
+    struct mutex lock; /* Protects the other fields. Rank 9. */
     struct map by_text;
     struct map64 seen;      /* Hashes of the selectors that have been requested before. */
     size_t ids, text_bytes; /* The totals of all entries. */

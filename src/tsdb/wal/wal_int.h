@@ -2,7 +2,7 @@
  * record fragments (formats/tsdb.md; tsdb/wlog in Prometheus). The same format is used for
  * wal/, wbl/ and checkpoints.
  *
- * Any thread may write a batch of records; one lock (rank 40) orders the batches. A batch is
+ * Any thread may write a batch of records; one lock orders the batches. A batch is
  * written with write(2) before the call returns, so it survives a crash of the process. It is
  * synced after its segment is finished or when the WAL is closed. While writes fail, batches are
  * buffered up to pending_max_bytes, and they are written when the disk recovers.
@@ -118,7 +118,7 @@ struct wal_finished {
 struct wal {
     struct fs *fs;
     struct path dir;
-    struct mutex lock;
+    struct mutex lock; /* Rank 9. */
     struct fs_file *file;
     uint32_t segment;   /* The segment that is being written. */
     uint64_t at;        /* The number of bytes written to it. */
