@@ -4,7 +4,8 @@
  *
  * The status is derived from that state, and alert_reports_apply() is the only function that
  * changes it. Reports are totally ordered, and a merge keeps the greater report of each source, so
- * the order of messages does not matter.
+ * the order of messages does not matter. Otherwise a delayed report could undo a later resolution
+ * on some replicas.
  *
  * The functions are pure, and a set must be used by one thread at a time. */
 #ifndef TOCSIN_ALERT_REPORTS_H
@@ -25,7 +26,8 @@
 /* Replicas compare an alert for at least this long after it has ended. */
 #define ALERT_RECENT_MS 60000
 
-/* Replicas whose clocks differ by more than this do not exchange alerts. */
+/* Replicas whose clocks differ by more than this do not exchange alerts. Reports are ordered by
+ * time, so those of a fast clock would override newer ones. */
 #define ALERT_CLOCK_TOLERANCE_MS 5000
 
 /* A report with less time left than this is overdue, whatever its lifetime. It is three rounds of
@@ -104,7 +106,8 @@ static inline int64_t alert_report_wait_ms(uint32_t interval_ms)
 }
 
 /* Returns true if a resolution describes only its own replica, so that it ends no other report
- * (rule 3). That applies to a failed scrape, and to the recovery from a fault of the server. */
+ * (rule 3). That applies to a failed scrape, and to the recovery from a fault of the server. One
+ * replica could otherwise resolve an alert whose condition another still sees. */
 static inline bool alert_report_ends_only_itself(const struct alert_report *resolution)
 {
     return resolution->no_data || resolution->group == ALERT_GROUP_BUILTIN;
@@ -171,8 +174,9 @@ struct alert_route alert_reports_route(const struct alert_reports *set, struct w
  * anti-entropy protocol. */
 uint64_t alert_reports_hash(const struct alert_reports *set, struct wire_time now);
 
-/* Returns a hash of two values. Hashes are exchanged between replicas, so it must not change. It is
- * the finalizer of SplitMix64. */
+/* Returns a hash of two values. Hashes are exchanged between replicas, so it must not change.
+ * Otherwise two versions would always find their alerts different. It is the finalizer of
+ * SplitMix64. */
 uint64_t alert_hash_mix(uint64_t hash, uint64_t value);
 
 /* ---- Changes ---- */

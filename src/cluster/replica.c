@@ -1,10 +1,11 @@
 /* The replica's step function. A step has three parts:
  *
  * 1. It checks the clocks, so that a replica that was suspended holds its notifications before it
- *    acts on stale state.
+ *    acts on stale state. Otherwise it would repeat what its peers have sent meanwhile.
  * 2. It passes the event to the component that it concerns.
  * 3. It converts the engine's output into effects. Records and statuses become events for the
- *    gossip side here, so the driver never decides what is sent to peers. */
+ *    gossip side here, so the driver never decides what is sent to peers. The simulation has its
+ *    own driver, and would not test such a decision. */
 #include "cluster/replica_int.h"
 
 #define PHASE_METRIC(value, name)                                                                  \
@@ -150,7 +151,8 @@ void replica_advance_startup(struct replica *replica, struct startup_event event
     const enum startup_action action =
         startup_transition(&replica->startup, replica->now.mono, event);
 
-    /* The dispatcher must learn of every suspension, even of one that does not change the phase. */
+    /* The dispatcher must learn of every suspension, even of one that does not change the phase.
+     * Otherwise a report that has waited could replace a later one on a peer. */
     const bool hold = replica->startup.phase == REPLICA_SYNCING;
     if (event.kind == STARTUP_ON_SUSPENDED)
         dispatch(replica, (struct dispatch_event){ .kind = DISPATCH_PAUSED,

@@ -8,18 +8,23 @@
  *
  * Invariants:
  * - G1: A group of the current configuration is in `groups` and, under the fingerprint of its
- *   labels, in the table of its route.
+ *   labels, in the table of its route. Otherwise its next alert would create a second group, and
+ *   both would notify.
  * - G2: A slot is a member of a group exactly if its current route cache entry points to that
- *   group. Membership holds one reference to the slot.
+ *   group. Membership holds one reference to the slot. A re-sent alert could otherwise join twice,
+ *   or an alert be freed while its group has yet to send it.
  * - G3: A group has at most one flush in progress. If the timer fires during a flush, the next one
- *   starts when it ends, with the timer's scheduled time.
+ *   starts when it ends, with the timer's scheduled time. Two flushes at once could deliver an
+ *   older state after a newer one.
  * - G4: A group is never empty. It is created for an alert and freed by the flush that removes the
- *   last one.
+ *   last one. An empty group would use memory for ever, and give its next alert the old timer
+ *   instead of group_wait.
  * - G5: Replicas flush a group at the same times, from which their peer waits are counted. A
  *   replica that catches up on a flush after a restart returns to that schedule. Otherwise it could
  *   notify a resolution while an Alertmanager peer still waits with older state, and that peer
  *   would then notify "firing".
- * - G6: A group of the current configuration is always either due or has its timer armed. */
+ * - G6: A group of the current configuration is always either due or has its timer armed. Otherwise
+ *   its alerts would never be notified. */
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
@@ -418,7 +423,8 @@ static void wait_for_exchange(struct dispatch *dispatcher, struct group *group,
 }
 
 /* Flushes the group no later than Alertmanager would flush a group that it creates for this
- * update. */
+ * update. Otherwise a group that only tocsin has kept would delay the alert by up to
+ * group_interval. */
 static void flush_like_new_group(struct dispatch *dispatcher, struct group *group,
                                  const struct alert_slot *slot, enum alert_origin origin,
                                  enum alert_change change)
@@ -856,7 +862,8 @@ static bool was_updated(const struct notify_alert *alert)
            slot->reports->local.fired_at > wire_time_to_ms(alert->updated_at);
 }
 
-/* Removes the resolved alerts of a finished flush that were not updated during it. */
+/* Removes the resolved alerts of a finished flush that were not updated during it. Removing an
+ * updated one would lose a change that the flush has not sent. */
 static void remove_resolved_members(struct dispatch *dispatcher, struct group *group,
                                     const struct notify_flush *flush)
 {

@@ -4,22 +4,26 @@
  *      event, now -> alert_engine_*() -> effects (alert_engine_output()), alert_engine_deadline()
  *
  * Every change is applied and broadcast immediately. The creation, update or expiry of a silence is
- * confirmed only after its record has been synced. Alerts and notification log entries are written
- * before the response, and are synced within ENGINE_SYNC_INTERVAL_MS. A re-send is written later
- * (alert/store.h). On a full disk, silences go to the journal's reserve while that has room.
+ * confirmed only after its record has been synced. Otherwise a power loss could undo a confirmed
+ * change. Alerts and notification log entries are written before the response, and are synced
+ * within ENGINE_SYNC_INTERVAL_MS. A re-send is written later (alert/store.h). On a full disk,
+ * silences go to the journal's reserve while that has room.
  *
  * Alerts are stored only while the volume has room for them (volume.h). Otherwise they are kept in
- * memory, as in Alertmanager, until they fit again.
+ * memory, as in Alertmanager, until they fit again. They could otherwise take the space that the
+ * silences need.
  *
  * No request fails because of the disk. If a write fails or exceeds ENGINE_REQUEST_TIMEOUT_MS, or
  * another process holds the lock, the disk is unusable: changes stay in memory, and the response to
- * a silence request says so. The engine retries every ENGINE_SYNC_INTERVAL_MS. It merges the
- * content of the directory before it writes again, and a snapshot replaces any records that were
- * lost.
+ * a silence request says so. An error would keep users from silencing, and alerts from being
+ * notified. The engine retries every ENGINE_SYNC_INTERVAL_MS. It merges the content of the
+ * directory before it writes again, and a snapshot replaces any records that were lost. Without the
+ * merge, that snapshot would delete the silences that only the directory has.
  *
  * The engine takes the time as an argument, does not block after it has been opened, and divides
- * long work into bounded slices. It describes disk I/O as a struct engine_job for another thread to
- * perform. Unless noted, functions must be called on the alert thread. */
+ * long work into bounded slices. One long call would delay every notification. It describes disk
+ * I/O as a struct engine_job for another thread to perform. Unless noted, functions must be called
+ * on the alert thread. */
 #ifndef TOCSIN_ENGINE_ENGINE_H
 #define TOCSIN_ENGINE_ENGINE_H
 

@@ -15,12 +15,12 @@
  * next_phase() decides the transitions and enter_phase() applies them.
  *
  * - A1: Firing and resolved alerts are sent to the sink repeatedly. Pending alerts are not sent.
- *   A resolved alert is kept for 15 minutes, so that a receiver that missed the
- *   resolution gets it later.
+ *   Without the repeats, a firing alert would expire in Alertmanager. A resolved alert is kept for
+ *   15 minutes, so that a receiver that missed the resolution gets it later.
  * - A2: Labels and annotations are expanded before the group is locked, because templates can run
- *   queries.
+ *   queries. Otherwise readers of the group, such as /metrics, would wait for those.
  * - A3: The series of an alert are not written until its state is restored, because the restore
- *   reads them.
+ *   reads them. Otherwise it would find the new start, and `for` would begin again.
  * - A4: A sink that supports it also gets all pending and firing alerts at every evaluation. An
  *   alert that was firing before a restart is pending again, and the sink must not take its
  *   stored copy for one that the rule no longer has.

@@ -6,12 +6,16 @@
  *    immediately, so that the progress of WAL replay is visible.
  * 2. The Alertmanager component restores its stores and binds the gossip port.
  * 3. The Prometheus component opens the TSDB. In combined mode a supervisor takes its place, and
- *    runs it in a child process (metrics_process.c) once alerting works.
+ *    runs it in a child process (metrics_process.c) once alerting works. A long WAL replay or a
+ *    crash there then cannot stop notifications.
  * 4. The self-monitor evaluates the built-in alerts, if they are enabled.
- * 5. The routes are enabled once the first configuration has been applied.
+ * 5. The routes are enabled once the first configuration has been applied. An earlier request would
+ *    find no routing tree.
  *
  * Shutdown runs in the reverse order. It closes the listeners, stops the rules, waits up to
- * DRAIN_MS for notification attempts, leaves the cluster and writes the snapshots. */
+ * DRAIN_MS for notification attempts, leaves the cluster and writes the snapshots. In another
+ * order, an alert or the log entry of a last notification could miss the peers and the snapshots,
+ * and be lost or sent again. */
 #include "server/app.h"
 
 #include "api/web/web_access.h"
@@ -710,7 +714,8 @@ static bool open_routes(void *arg, struct err *err)
     return true;
 }
 
-/* Ends all HTTP requests, which must precede the shutdown of the components that handle them. */
+/* Ends all HTTP requests, which must precede the shutdown of the components that handle them.
+ * Otherwise a request could use a stopped component. */
 void app_close_routes(void *arg)
 {
     struct app *app = arg;

@@ -2,13 +2,14 @@
  *
  * The store keeps each silence as an immutable, reference-counted value that other threads may
  * hold, together with the encoded record for peers and the snapshot. Unknown fields in a peer's
- * record are preserved. An index maps the name and value of exact matchers, and the literal prefix
- * of regular expressions, to silences.
+ * record are preserved. Otherwise a record of a newer version would lose them when this replica
+ * passes it on. An index maps the name and value of exact matchers, and the literal prefix of
+ * regular expressions, to silences.
  *
  * Each alert caches the silences that match its labels, whatever their state, and the state is
  * checked at query time. silencer_step() matches a new silence once, in slices, against the
  * candidates from the alert store's label index. Until then, queries check the new silence
- * directly.
+ * directly. Otherwise a flush could notify an alert that was just silenced.
  *
  * Times are wall-clock times with nanosecond resolution. Except for values and views, everything
  * must be used on the alert thread. */
@@ -44,7 +45,8 @@
 #define SILENCE_STEPS_MAX 2000000
 
 /* A silence that needs more steps than this for one alert is complex. Clients cannot create one if
- * the unexpired complex silences, and a further quarter of their own, would exceed the total. */
+ * the unexpired complex silences, and a further quarter of their own, would exceed the total.
+ * Without that limit, matching could occupy the alert thread and delay notifications. */
 #define SILENCE_COMPLEX_STEPS       512
 #define SILENCE_COMPLEX_STEPS_TOTAL 20000000
 
@@ -220,7 +222,8 @@ MUST_CHECK bool silence_store_expire(struct silence_store *store, struct wire_ti
                                      struct err *err);
 
 /* Applies planned changes, except those that a newer record from a peer has superseded. The caller
- * must apply or discard a change before it plans another. */
+ * must apply or discard a change before it plans another. A plan is checked against the store, so
+ * two of them could together exceed a limit. */
 void silence_store_apply(struct silence_store *store, struct silence_changes *changes);
 
 /* Reports that the wall clock was set back to `now`. Silences that had expired by the earlier time

@@ -3,8 +3,9 @@
  * rules, PromQL and the API use this interface and do not access files.
  *
  * A querier is a snapshot of a time range. It sees exactly the commits that completed before it was
- * opened. The series, labels and lists that it returns are in its arena and are valid until it is
- * closed. Each querier belongs to one thread, and any number of them may be open.
+ * opened. Otherwise a query could combine the buckets of a histogram from two scrapes. The series,
+ * labels and lists that it returns are in its arena and are valid until it is closed. Each querier
+ * belongs to one thread, and any number of them may be open.
  *
  *     querier = storage_querier(st, arena, mint, maxt)
  *     set = querier_select(querier, matchers, hints)
@@ -15,12 +16,13 @@
  *
  * An appender is one atomic batch, such as a scrape, a rule evaluation or a remote write request. A
  * commit makes all samples visible at once, and a rollback discards them. A rejected sample is left
- * out of the batch with a status that gives the reason, and the batch continues. Callers cache
- * series references to avoid label lookups. A reference becomes invalid when its series is dropped,
- * and the store then uses the labels again.
+ * out of the batch with a status that gives the reason, and the batch continues. Otherwise one bad
+ * sample would cost the whole scrape. Callers cache series references to avoid label lookups. A
+ * reference becomes invalid when its series is dropped, and the store then uses the labels again.
  *
  * Times are Unix milliseconds, and ranges [mint, maxt] include both ends. Values are preserved bit
- * for bit, including staleness markers and NaN payloads. */
+ * for bit, including staleness markers and NaN payloads. A marker is a particular NaN, so a series
+ * would not end if its bits changed. */
 #ifndef TOCSIN_MODEL_STORAGE_STORAGE_H
 #define TOCSIN_MODEL_STORAGE_STORAGE_H
 

@@ -6,11 +6,14 @@
  *
  * Invariants:
  * - T1: The stages up to "silence" only set `muted`. The set of alerts to notify is known once they
- *   have passed.
+ *   have passed. Hashing earlier would log a muted alert as notified, so it would not be sent when
+ *   its silence ends.
  * - T2: An attempt always directly follows a positive decision of "dedup". A delivery that has
- *   waited for anything passes through that stage again.
- * - T3: Only "record" adds a log entry, and only after a success. Skipping an acknowledged repeat
- *   only extends an entry's expiry. */
+ *   waited for anything passes through that stage again. Otherwise it would repeat what a peer has
+ *   sent in the meantime.
+ * - T3: Only "record" adds a log entry, and only after a success. An earlier entry would make all
+ *   replicas drop a notification that may never arrive. Skipping an acknowledged repeat only
+ *   extends an entry's expiry. */
 #include "notify/pipeline/notifier_int.h"
 
 #include "base/minmax.h"
@@ -38,7 +41,8 @@ static void spend_budget(struct stage_call *call, size_t n)
 /* ---- Per flush ---- */
 
 /* Waits until the cluster has settled and the pipeline is not held. notifier_set_peers() and
- * notifier_hold() wake the flush; the deadline ends the wait. */
+ * notifier_hold() wake the flush; the deadline ends the wait. Without the peers' silences and log,
+ * it would send muted alerts and duplicates. */
 static enum stage_result stage_settle(struct stage_call *call, struct notify_flush *flush)
 {
     (void)flush;
@@ -799,7 +803,8 @@ static enum notify_reason decide(struct stage_call *call, struct delivery *deliv
 {
     const struct notify_flush *flush = delivery->flush;
 
-    /* An open attempt must be logged as it was sent. */
+    /* An open attempt must be logged as it was sent. New states would record as notified what the
+     * receiver never got. */
     ASSERT(delivery->state != DELIVERY_SENDING);
     bool has_entry = read_entry(call, delivery, entry);
 
@@ -1010,7 +1015,8 @@ static enum stage_result stage_dedup(struct stage_call *call, struct delivery *d
     if (nothing_to_send || delivery->mute.is_held)
         return STAGE_PASS;
 
-    /* A first notification does not inherit receiver data, such as the ID of a Slack message. */
+    /* A first notification does not inherit receiver data, such as the ID of a Slack message.
+     * Otherwise it could edit the message of the previous incident. */
     if (!delivery->notification)
         begin_build(delivery, reason == NOTIFY_REASON_FIRST ? NULL : &entry);
 

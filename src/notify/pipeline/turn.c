@@ -8,10 +8,13 @@
  *   missing status can therefore cause a duplicate or a short delay, but no loss.
  * - O2: The table has at most POSITION_MAX + 1 members, so a set of them fits into a bit mask.
  * - O3: The state of a peer equals observed_state(). Every change to it wakes all deliveries.
+ *   Otherwise they would go on waiting for a peer that has failed.
  * - O4: Only another member can have a known state. While one has, this replica's regular statuses
- *   are scheduled, because only they find a peer that has become unresponsive.
+ *   are scheduled, because only they find a peer that has become unresponsive. Without them, a dead
+ *   peer would keep its turn.
  * - O5: A delivery's sets of peers are indexes into one generation of the table. They are cleared
- *   before its turn is computed with another. */
+ *   before its turn is computed with another. Otherwise one peer's failure could count for another,
+ *   which would be skipped while it sends. */
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "notify/pipeline/notifier_int.h"
@@ -118,7 +121,8 @@ void notify_turn_set_members(struct notifier *notifier, mono_ms now,
         const struct sender_member *member = &members->v[i];
         const struct sender_peer *known = find_peer(order, member->name);
 
-        /* A new member gets one failover timeout to send its first status. */
+        /* A new member gets one failover timeout to send its first status. Skipping it at once
+         * would duplicate what it sends. */
         peers[i] = known ? *known : (struct sender_peer){ .status.ready = true };
         peers[i].name = (struct buf){ 0 };
         buf_str(&peers[i].name, member->name);
@@ -463,7 +467,8 @@ mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery)
     if (reports.has_queue)
         deadline = mono_add(deadline, options->peer_timeout_ms);
 
-    /* Rule 2: wait for an open attempt, including one of this replica from before a reload. */
+    /* Rule 2: wait for an open attempt, including one of this replica from before a reload. If both
+     * succeeded, the receiver would get a duplicate. */
     if (turn->busy_peers || notify_concurrent_attempt(delivery))
         return deadline;
     mono_ms at = mono_max(due, turn->entry_due_by);
@@ -474,7 +479,8 @@ mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery)
     if (reports.any_ready && turns > 0 && !turn->has_failed)
         at = mono_max(at, mono_add(due, (int64_t)turns * (options->failover_timeout_ms / 3)));
 
-    /* Rule 3: after an attempt of any replica, each starts only in its own time slot. */
+    /* Rule 3: after an attempt of any replica, each starts only in its own time slot. Otherwise two
+     * could retry at once, and both succeed. */
     if (reports.any_ready && (turn->has_failed || (turns > 0 && turn->handover_until.ms != 0)))
         at = next_slot(call, delivery, mono_max(at, turn->handover_until));
     return mono_min(at, deadline);
