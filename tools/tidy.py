@@ -61,8 +61,10 @@ LIBRARY_HEADERS = {
     "zlib.h": "base/wire/",
     "isa-l/igzip_lib.h": "base/wire/",
 }
+ALERTING_DIRECTORIES = "alert silence dispatch notify nflog engine gossip cluster shadow".split()
+METRICS_DIRECTORIES = "discovery scrape tsdb promql rules remote longterm".split()
 IO_DIRECTORIES = ("io", "api", "server", "thanos", "cmd")
-PURE_MODULES = ("io/http", "io/auth", "io/smtp", "api")
+PURE_MODULES = ("io/http", "io/auth", "io/smtp", "api", "api/alertmanager", "api/prometheus")
 GENERATED_HEADERS = ("cmd/commit.h",)
 SOURCE_NAME = r"(?<![\w/<>*.-])(?:[\w/]+\.(?:c|cc|py)|\w+/[\w/]+\.h)\b"
 LONG_FUNCTION_LINES, LONG_FILE_LINES = 120, 1200
@@ -144,6 +146,19 @@ def check_module_order():
         seen.add(module)
         for dependency in sorted(dependencies - seen):
             yield f"src/modules.txt: {module} depends on {dependency}, which is not listed above it"
+
+
+def check_halves():
+    """Rejects a module of the alerting half that depends on one of the metrics half, or on a shared
+    module that does. Modules are listed after their dependencies, so one pass finds all of them."""
+    reaches = {}
+    for module, dependencies in modules().items():
+        if module.split("/")[0] in METRICS_DIRECTORIES or module.endswith("/prometheus"):
+            reaches[module] = module
+        elif through := sorted(dependencies & reaches.keys()):
+            reaches[module] = f"{module} -> {reaches[through[0]]}"
+            if module.split("/")[0] in ALERTING_DIRECTORIES or module.endswith("/alertmanager"):
+                yield f"src/modules.txt: alerting must not depend on metrics: {reaches[module]}"
 
 
 def check_includes(path, text):
@@ -297,7 +312,7 @@ def main():
         "/".join(path.split("/")[i:]) for path in tracked() for i in range(path.count("/") + 1)
     }
     sources = tracked("src/*.c", "src/*.h", "src/*.cc")
-    errors = [*check_module_order(), *check_role_flags()]
+    errors = [*check_module_order(), *check_halves(), *check_role_flags()]
     errors += [*check_static_names(), *check_test_imports(), *check_core_dumps()]
     for path in sources:
         if not module_of(path):

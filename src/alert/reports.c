@@ -245,7 +245,7 @@ bool alert_reports_fired_before(const struct alert_reports *set, struct wire_tim
 }
 
 /* Returns the start of the earliest firing that a Prometheus or a rule began before the last end of
- * the incident, has renewed after `renewed_after`, and still reports. Returns 0 if there is none. */
+ * the incident, has renewed after `renewed_after`, and still reports, or 0. */
 static wall_ms start_before_end(const struct alert_reports *set, struct wire_time now,
                                 wall_ms renewed_after)
 {

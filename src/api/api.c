@@ -2,7 +2,6 @@
  * backend operations and parsing parameters. */
 #include "api/api.h"
 
-#include "api/prometheus/v1.h"
 #include "base/crypto/hash.h"
 #include "base/json/writer.h"
 #include "base/log.h"
@@ -60,8 +59,6 @@ void api_call_dispatch(struct api_call *call)
     if (access_permits(&call->access, route->role)) {
         /* Only reads can be cancelled. The backend also recognizes a read by this callback. */
         call->op.read_cancelled = route->class == CLASS_READ ? op_cancelled : NULL;
-        if (call->v1)
-            call->patterns.memory = call->v1->memory;
         if (call->api)
             call->patterns.memory = call->api->memory;
         route->handle(call);
@@ -81,7 +78,8 @@ void api_audit_detail(struct api_call *call, const char *key, struct str value)
 
 void api_finish(struct api_call *call)
 {
-    api_v1_end(call);
+    if (call->job)
+        call->end_job(call);
     config_release(call->config);
     call->config = NULL;
     call->finish(call);
@@ -311,4 +309,14 @@ bool api_param_filter(struct api_call *call, struct matchers *out)
     struct err err = { 0 };
     return api_param_matchers(call, STR("filter"), out, &err) ||
            api_respond_bad(call, err_text(&err));
+}
+
+struct labels api_filter_labels(struct arena *arena, const struct matchers *filter)
+{
+    struct label *pairs = arena_alloc_array(arena, filter->n, sizeof *pairs);
+    size_t count = 0;
+    for (size_t i = 0; i < filter->n; i++)
+        if (filter->v[i].op == MATCH_EQ)
+            pairs[count++] = (struct label){ filter->v[i].name, filter->v[i].value };
+    return labels_normalize(pairs, count);
 }

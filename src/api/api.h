@@ -12,9 +12,9 @@
 #ifndef TOCSIN_API_API_H
 #define TOCSIN_API_API_H
 
-#include "api/alertmanager/v1_clients.h"
 #include "api/backend.h"
 #include "api/error.h"
+#include "api/v1_clients.h"
 #include "base/json/writer.h"
 #include "config/load_status.h"
 #include "io/http/access.h"
@@ -78,6 +78,7 @@ struct api_call {
     struct api_op op;
     void (*op_done)(struct api_op *op); /* The callback that was passed to api_submit(). */
     struct api_v1_job *job;             /* The query job (v1.h), or NULL if the call has none. */
+    void (*end_job)(struct api_call *call); /* Frees that job. It is set with it. */
 };
 
 /* An entry of a route table. */
@@ -162,27 +163,6 @@ struct api {
     struct v1_clients v1_clients;
     atomic_int backups_running;
 };
-
-/* Handles a request below /api/v2. path is the normalized remainder, such as "/alerts". Every
- * response carries the cache header, and the CORS headers if they are configured. */
-void api_v2_handle(struct api_call *call, struct str path);
-
-/* Returns true if --web.cors.origin matches the Origin of the request. It may be called on any
- * thread. */
-bool api_v2_allows_origin(const struct api *api, const struct http_request *req);
-
-/* Returns the route table of /api/v2, whose entries are of type struct api_route. */
-struct http_routes api_v2_routes(void);
-
-/* Looks up the route for a request below /api/v2, exactly as api_v2_handle() does. */
-enum http_route_result api_v2_find_route(const struct http_request *req, struct str path,
-                                         struct http_route_match *match);
-
-/* Handles a request for API_RULE_STATE_PATH in the metrics process. It has the parameters of GET
- * /api/v2/tocsin/why, and the response tells the main process what the rules know about the
- * alert. */
-#define API_RULE_STATE_PATH "/tocsin-internal/rule-state"
-void api_get_rule_state(struct api_call *call);
 
 /* ---- Helpers for handlers ---- */
 
@@ -278,45 +258,10 @@ bool api_param_bool(const struct api_call *call, struct str name, bool fallback)
 MUST_CHECK bool api_param_matchers(struct api_call *call, struct str name, struct matchers *out,
                                    struct err *err);
 
+/* Returns the labels that the equality matchers of a filter name. The array is in the arena. */
+struct labels api_filter_labels(struct arena *arena, const struct matchers *filter);
+
 /* Parses the filter parameters in the same way. On failure, responds and returns false. */
 MUST_CHECK bool api_param_filter(struct api_call *call, struct matchers *out);
-
-/* Handlers of Alertmanager's API v2 (alertmanager/alerts.c and alertmanager/silences.c). */
-void api_get_alerts(struct api_call *call);
-void api_get_groups(struct api_call *call);
-void api_get_silences(struct api_call *call);
-void api_get_silence(struct api_call *call);
-void api_post_silences(struct api_call *call);
-void api_delete_silence(struct api_call *call);
-
-/* Responds that the silence in the path does not exist: 404, or 422 if the ID is not a UUID. */
-void api_respond_no_silence(struct api_call *call);
-void api_post_acks(struct api_call *call);
-
-/* Handlers below /api/v2/tocsin, in alertmanager/. api_get_session() also works without the
- * Alertmanager component. */
-void api_get_session(struct api_call *call);
-void api_get_flags(struct api_call *call);
-void api_get_intervals(struct api_call *call);
-void api_post_silence_check(struct api_call *call); /* Validates a silence without storing it. */
-void api_get_summary(struct api_call *call);
-void api_get_label_counts(struct api_call *call);
-void api_get_integrations(struct api_call *call);
-void api_get_silence_page(struct api_call *call);
-void api_get_group_alerts(struct api_call *call);
-void api_get_match(struct api_call *call);
-void api_get_events(struct api_call *call);
-void api_get_history(struct api_call *call);
-void api_get_noise(struct api_call *call);
-void api_get_routes(struct api_call *call);
-void api_post_receiver_test(struct api_call *call);
-void api_get_mutes(struct api_call *call);
-void api_get_activity(struct api_call *call);
-void api_get_why(struct api_call *call);
-void api_post_backup(struct api_call *call); /* In backup.c. */
-void api_get_cluster(struct api_call *call);
-void api_get_shadow(struct api_call *call);
-void api_get_heartbeats(struct api_call *call);
-void api_post_heartbeat(struct api_call *call);
 
 #endif

@@ -5,7 +5,9 @@
 #ifndef TOCSIN_CONFIG_LOAD_STATUS_H
 #define TOCSIN_CONFIG_LOAD_STATUS_H
 
+#include "base/arena.h"
 #include "base/clock.h"
+#include "base/err.h"
 #include "base/metric.h"
 #include "config/scope.h"
 

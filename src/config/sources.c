@@ -207,3 +207,8 @@ const struct yaml_node *config_sources_merge(struct config_cursor *cursor)
 
     return merged_finish(&sections, arena);
 }
+
+void config_release_document(void *doc)
+{
+    yaml_doc_deinit(doc);
+}

@@ -13,6 +13,7 @@
 #include "base/arena.h"
 #include "base/err.h"
 #include "base/yaml/bind.h"
+#include "base/yaml/doc.h"
 #include "config/scope.h"
 
 /* The contents of one configuration file, as the caller read them. */
@@ -64,6 +65,9 @@ void config_cursor_fail_key(struct config_cursor *cursor, uint32_t line, const c
 
 /* Like config_cursor_fail_key(), with the line, key and text of err. */
 void config_cursor_report(struct config_cursor *cursor, const struct err *err);
+
+/* Frees a struct yaml_doc, as a callback for bind_cleanup_add(). */
+void config_release_document(void *doc);
 
 /* Combines the cursor's documents into one mapping, which is allocated in the binding's arena and
  * borrows their nodes. If two files define the same section or key, it records an error that names

@@ -2,7 +2,6 @@
 #include "config/tracing_config.h"
 
 #include "model/config_types.h"
-#include "remote/remote_config.h"
 
 static bool client_type_read(struct binding *binding, struct str text, void *out, struct err *err)
 {
@@ -73,7 +72,7 @@ static bool check(struct binding *binding, void *object, struct err *err)
         if (tracing->headers[i].text.n && str_eq_nocase(name, STR("authorization")))
             return err_set_key(err, "headers",
                                "custom authorization header configuration is not yet supported");
-        if (tracing->headers[i].text.n && remote_header_is_reserved(name))
+        if (tracing->headers[i].text.n && http_export_header_is_reserved(name))
             return err_set_key(err, "headers", "%.*s is a reserved header. It must not be changed",
                                STR_ARG(name));
     }

@@ -26,4 +26,9 @@ struct tracing_config {
 };
 extern const struct bind_type tracing_config_bind;
 
+/* The entry for `tracing` in the table of a struct that has a member of that name. */
+#define TRACING_FIELD(struct_)                                                                     \
+    BIND_POINTER(struct_, tracing, "tracing", "Export of traces.", &tracing_config_bind,           \
+                 .replaces = true, .inactive = "accepted, but traces are not exported")
+
 #endif

@@ -7,7 +7,7 @@
 #include "base/minmax.h"
 #include "base/url/url.h"
 #include "base/utf8.h"
-#include "config/lint_int.h"
+#include "config/config.h"
 #include "io/http/secret_fragments.h"
 
 #define USES_MAX 100000
@@ -294,9 +294,14 @@ static bool is_public(const struct walk *walk, const struct bind *entry)
     for (size_t i = 0; i < ARRAY_LEN(sections); i++)
         if (str_starts(buf_view(&walk->field), str_c(sections[i])))
             return true;
-    return entry == lint_find_entry(&config_receiver_bind, STR("name")) ||
-           entry == lint_find_entry(&fallback_bind, STR("receiver")) ||
-           entry == lint_find_entry(&heartbeat_config_bind, STR("name"));
+
+    const struct bind_type *table = walk->variables->table;
+    const struct bind_type *receiver = config_find_entry(table, STR("receivers"))->type;
+    const struct bind_type *fallback = config_find_entry(receiver, STR("fallback"))->type;
+    const struct bind_type *heartbeat = config_find_entry(table, STR("heartbeats"))->type;
+    return entry == config_find_entry(receiver, STR("name")) ||
+           entry == config_find_entry(fallback, STR("receiver")) ||
+           entry == config_find_entry(heartbeat, STR("name"));
 }
 
 static const struct yaml_node *replace_value(const struct walk *walk, const struct bind *entry,
@@ -436,7 +441,7 @@ static const struct yaml_node *visit_pair(struct walk *walk, const struct bind *
         const struct bind element = { .kind = BIND_KIND_OBJECT, .key = "", .type = entry->type };
         return visit(walk, &element, pair->value);
     }
-    const struct bind *child = entry->type ? lint_find_entry(entry->type, key) : entry;
+    const struct bind *child = entry->type ? config_find_entry(entry->type, key) : entry;
     if (!child || child->type == &tracing_config_bind) /* Prometheus has `tracing` too. */
         return pair->value;
     return visit(walk, child, pair->value);
@@ -476,9 +481,7 @@ static const struct yaml_node *visit(struct walk *walk, const struct bind *entry
 void config_variables_apply(struct config_variables *variables, struct config_source *source,
                             struct arena *arena)
 {
-    static const struct bind document = { .kind = BIND_KIND_OBJECT,
-                                          .key = "",
-                                          .type = &alertmanager_config_bind };
+    const struct bind document = { .kind = BIND_KIND_OBJECT, .key = "", .type = variables->table };
     struct walk walk = { .variables = variables, .source = source, .arena = arena };
     if (source->doc.root)
         source->doc.root = visit(&walk, &document, source->doc.root);

@@ -34,8 +34,9 @@ struct variable_use {
     bool is_unset;     /* It has a placeholder because of allows_unset, and `name` is the cause. */
 };
 
-/* To create it, zero it and set the first three members. */
+/* To create it, zero it and set the first four members. */
 struct config_variables {
+    const struct bind_type *table; /* Of the alerting sections. */
     enum variables_mode mode;
     struct str (*environment)(const char *name); /* If NULL, all variables are unset. */
     bool allows_unset;                           /* See config_options.allows_unset_variables. */

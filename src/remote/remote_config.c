@@ -11,32 +11,6 @@
 
 /* ---- headers ---- */
 
-bool remote_header_is_reserved(struct str name)
-{
-    static const struct str reserved[] = {
-        STR_INIT("host"),
-        STR_INIT("content-encoding"),
-        STR_INIT("content-length"),
-        STR_INIT("content-type"),
-        STR_INIT("user-agent"),
-        STR_INIT("connection"),
-        STR_INIT("keep-alive"),
-        STR_INIT("proxy-authenticate"),
-        STR_INIT("proxy-authorization"),
-        STR_INIT("www-authenticate"),
-        STR_INIT("accept-encoding"),
-        STR_INIT("x-prometheus-remote-write-version"),
-        STR_INIT("x-prometheus-remote-read-version"),
-        STR_INIT("x-amz-date"),
-        STR_INIT("x-amz-security-token"),
-        STR_INIT("x-amz-content-sha256"),
-    };
-    for (size_t i = 0; i < ARRAY_LEN(reserved); i++)
-        if (str_eq_nocase(name, reserved[i]))
-            return true;
-    return false;
-}
-
 static bool check_headers(const struct str_map *headers, struct err *err)
 {
     for (size_t i = 0; i < headers->n; i++) {
@@ -46,7 +20,7 @@ static bool check_headers(const struct str_map *headers, struct err *err)
                                "authorization header must be changed via the basic_auth, "
                                "authorization, oauth2, sigv4, azuread "
                                "or google_iam parameter");
-        if (remote_header_is_reserved(name))
+        if (http_export_header_is_reserved(name))
             return err_set_key(err, "headers", "%.*s is a reserved header. It must not be changed",
                                STR_ARG(name));
     }

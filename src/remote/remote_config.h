@@ -74,9 +74,6 @@ struct otlp_config {
 };
 extern const struct bind_type remote_write_config_bind, remote_read_config_bind, otlp_config_bind;
 
-/* Returns whether the client sets this header itself, so that `headers` must not contain it. */
-bool remote_header_is_reserved(struct str name);
-
 /* Checks that no entry is null and that names are unique, compiles relabeling for the validation
  * scheme `names`, and resolves relative paths against `base`. On failure, err has the line number.
  */

@@ -18,7 +18,8 @@
  * and be lost or sent again. */
 #include "server/app.h"
 
-#include "api/web/web_access.h"
+#include "api/access/web_access.h"
+#include "api/web/web_exchange.h"
 #include "api/web/web_ui.h"
 #include "base/crypto/aead.h"
 #include "base/log.h"
@@ -26,7 +27,7 @@
 #include "base/minmax.h"
 #include "base/regex/regex.h"
 #include "base/url/url.h"
-#include "config/lint.h"
+#include "config/alertmanager/lint.h"
 #include "io/http_server/http_server.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
@@ -438,10 +439,10 @@ static bool bind_listeners(struct app *app, struct err *err)
                                            : 0 },
         .memory = app->process.memory,
         .hooks = web_access_hooks(app->http.access),
-        .handle = web_access_serve,
-        .rejected = web_access_rejected,
+        .handle = web_exchange_serve,
+        .rejected = web_exchange_rejected,
         .arg = &app->web,
-        .admit = web_access_admit,
+        .admit = web_exchange_admit,
         .timeout_text = arena_printf(&app->arena, "Exceeded configured timeout of %.*s.\n",
                                      STR_ARG(buf_view(&timeout_text))),
     };

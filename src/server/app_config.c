@@ -6,9 +6,9 @@
 #include "server/app_int.h"
 
 #include "base/log.h"
-#include "config/check.h"
-#include "config/extensions.h"
-#include "config/lint.h"
+#include "config/alertmanager/lint.h"
+#include "config/loader/check.h"
+#include "config/loader/extensions.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
@@ -84,7 +84,7 @@ static bool check_same_components(const struct app *app, const struct config *co
                                   struct err *err)
 {
     const enum config_scope wanted = (config->has_alertmanager ? CONFIG_ALERTMANAGER : 0) |
-                                     (config->prometheus.present ? CONFIG_PROMETHEUS : 0);
+                                     (config->has_prometheus ? CONFIG_PROMETHEUS : 0);
     const enum config_scope changed = (wanted ^ app->components) & ~config->excluded;
     if (!changed)
         return true;
@@ -134,7 +134,7 @@ static bool load(const struct app *app, struct fs *fs, enum config_scope compone
     const bool ok =
         config_load_files(inputs, count, &options, &config, err) &&
         check_same_components(app, config, err) &&
-        (!app->options.agent.enabled || prometheus_config_check_agent(&config->prometheus, err)) &&
+        (!app->options.agent.enabled || prometheus_config_check_agent(config->prometheus, err)) &&
         (!app->options.sandbox || !options.fs || server_sandbox_check(config, fs, err));
     if (ok) {
         shadow_mode_restrict_config(&app->options, config);

@@ -2,11 +2,11 @@
  * that a configuration that passes the check does not fail on those files at startup. */
 #include "server/check.h"
 
-#include "api/web/web_access.h"
+#include "api/access/web_access.h"
 #include "base/log.h"
 #include "base/num.h"
 #include "base/url/ip.h"
-#include "config/check.h"
+#include "config/loader/check.h"
 #include "gossip/gossip.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
@@ -171,7 +171,8 @@ static bool report_alertmanager(const struct config *config, const struct option
 
     printf("Alertmanager component: yes (route, %zu receivers, %zu inhibit rules, %zu template "
            "patterns)\n",
-           config->receivers_count, config->inhibit_rules_count, config->templates.n);
+           config->alertmanager->receivers_count, config->alertmanager->inhibit_rules_count,
+           config->alertmanager->templates.n);
     printf("  data: %.*s\n", STR_ARG(flags->alerting.storage_path));
     static const char *const data_files[] = { "silences", "nflog", "alerts", "tocsin.lock", NULL };
     return check_existing_files(flags->alerting.storage_path, data_files, R_OK, err) &&
@@ -208,9 +209,9 @@ static bool check_file(struct str path, struct err *err)
 
 static bool check_logs(const struct config *config, struct err *err)
 {
-    bool ok = check_file(config->global.prometheus.query_log_file, err);
-    for (size_t i = 0; ok && i < config->prometheus.jobs_count; i++)
-        ok = check_file(config->prometheus.jobs[i]->failure_log_file, err);
+    bool ok = check_file(config->prometheus->global.query_log_file, err);
+    for (size_t i = 0; ok && i < config->prometheus->jobs_count; i++)
+        ok = check_file(config->prometheus->jobs[i]->failure_log_file, err);
     return ok;
 }
 
@@ -218,8 +219,8 @@ static bool check_logs(const struct config *config, struct err *err)
  */
 static bool check_clients(const struct config *config, struct err *err)
 {
-    return remote_sender_check(config->prometheus.remote_write,
-                               config->prometheus.remote_write_count, err) &&
+    return remote_sender_check(config->prometheus->remote_write,
+                               config->prometheus->remote_write_count, err) &&
            remote_storage_check(config, err) && alert_delivery_check(config, err) &&
            scrape_manager_check(config, err);
 }
@@ -251,8 +252,8 @@ static bool check_files(const struct config *config, const struct options *flags
 static bool report_prometheus(const struct config *config, const struct options *flags,
                               struct err *err)
 {
-    const struct prometheus_config *prometheus = &config->prometheus;
-    if (!prometheus->present) {
+    const struct prometheus_config *prometheus = config->prometheus;
+    if (!config->has_prometheus) {
         printf("Prometheus component: no (the configuration has none of its sections)\n");
         return true;
     }
@@ -331,7 +332,7 @@ bool check_flags(const struct config *config, const struct options *flags, struc
         (flags->config_check || is_empty_or_file(flags->alerting.storage_path)) &&
         !check_directory("storage.path", flags->alerting.storage_path, err))
         return false;
-    if (!config->prometheus.present)
+    if (!config->has_prometheus)
         return true;
 
     if (!check_directory(flags->agent.enabled ? "storage.agent.path" : "storage.tsdb.path",
@@ -362,8 +363,7 @@ static bool report_main_process(const struct config *config, const struct option
         check_print_load_errors(/*errors=*/NULL, err);
         return false;
     }
-    print_addresses(flags, config->has_alertmanager, config->prometheus.present,
-                    web_access_tls(web));
+    print_addresses(flags, config->has_alertmanager, config->has_prometheus, web_access_tls(web));
     const bool ok = report_alertmanager(config, flags, web, err);
     web_access_close(web);
     return ok && check_addresses("web.listen-address", flags->web.listen_addresses, err);

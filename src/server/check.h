@@ -4,7 +4,7 @@
 #define TOCSIN_SERVER_CHECK_H
 
 #include "base/err.h"
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "server/runtime/features.h"
 #include "server/runtime/options.h"
 

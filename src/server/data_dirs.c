@@ -44,7 +44,7 @@ static struct str choose_dir(const struct component_files *component, struct fs 
 
 void data_dirs_choose(struct options *flags, const struct config *config, struct fs *fs)
 {
-    if (!config->has_alertmanager || !config->prometheus.present || flags->agent.enabled)
+    if (!config->has_alertmanager || !config->has_prometheus || flags->agent.enabled)
         return;
 
     if (flags->alerting.storage_path_on_command_line && !flags->tsdb.path_on_command_line)
@@ -71,6 +71,6 @@ void data_dirs_log(const struct options *flags, const struct config *config)
 {
     if (config->has_alertmanager)
         log_directory("alertmanager", flags->alerting.storage_path);
-    if (config->prometheus.present)
+    if (config->has_prometheus)
         log_directory("tsdb", flags->tsdb.path);
 }

@@ -11,7 +11,7 @@
 #ifndef TOCSIN_SERVER_DATA_DIRS_H
 #define TOCSIN_SERVER_DATA_DIRS_H
 
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "server/runtime/options.h"
 
 /* Sets flags->alerting.storage_path or flags->tsdb.path by the rule above. Inspects directories

@@ -14,7 +14,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
-#include "config/extensions.h"
+#include "config/loader/extensions.h"
 #include "io/os/clock_io.h"
 #include "server/app_int.h"
 

@@ -14,6 +14,7 @@
  * 6. The routes. */
 #include "server/app_int.h"
 
+#include "api/web/web_exchange.h"
 #include "base/crypto/aead.h"
 #include "base/url/url.h"
 #include "io/os/fd_limit.h"
@@ -159,8 +160,8 @@ static bool start_listener(void *arg, struct err *err)
 
                                                            .write_timeout_ms = WRITE_TIMEOUT_MS },
                                                .memory = app->process.memory,
-                                               .admit = web_access_admit,
-                                               .handle = web_access_serve,
+                                               .admit = web_exchange_admit,
+                                               .handle = web_exchange_serve,
                                                .arg = &app->web };
     app->http.server = http_server_new(&config, err);
     return app->http.server && http_server_start(app->http.server, err);
@@ -246,7 +247,7 @@ static void end_reports(void *arg)
 static int64_t settle_ms(struct app *app)
 {
     const struct config *config = reload_config(app->process.reload);
-    const int64_t scrape_ms = config->global.prometheus.scrape.interval_ms;
+    const int64_t scrape_ms = config->prometheus->global.scrape.interval_ms;
     config_release(config);
     return DISCOVERY_MS + 2 * scrape_ms;
 }

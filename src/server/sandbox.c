@@ -6,7 +6,7 @@
 #include "server/sandbox.h"
 
 #include "base/log.h"
-#include "config/secret_paths.h"
+#include "config/loader/secret_paths.h"
 #include "discovery/discovery_config.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
@@ -43,12 +43,13 @@ static void add_path(struct buf *paths, struct str path)
 
 static void add_logs(struct buf *paths, const struct config *config)
 {
-    add_path(paths, config->global.prometheus.query_log_file);
-    for (size_t i = 0; i < config->prometheus.jobs_count; i++)
-        add_path(paths, config->prometheus.jobs[i]->failure_log_file);
-    for (size_t i = 0; config->event_recorder && i < config->event_recorder->file_outputs_count;
+    add_path(paths, config->prometheus->global.query_log_file);
+    for (size_t i = 0; i < config->prometheus->jobs_count; i++)
+        add_path(paths, config->prometheus->jobs[i]->failure_log_file);
+    for (size_t i = 0; config->alertmanager->event_recorder &&
+                       i < config->alertmanager->event_recorder->file_outputs_count;
          i++)
-        add_path(paths, config->event_recorder->file_outputs[i].path);
+        add_path(paths, config->alertmanager->event_recorder->file_outputs[i].path);
 }
 
 static void add_secret(void *paths, struct str field, struct str path)
@@ -178,7 +179,7 @@ void server_sandbox_warn_of_writable_config(const struct options *flags,
 
 bool server_sandbox_check(const struct config *config, struct fs *fs, struct err *err)
 {
-    const struct prometheus_config *prometheus = &config->prometheus;
+    const struct prometheus_config *prometheus = config->prometheus;
     for (size_t i = 0; i < prometheus->jobs_count; i++)
         if (!discovery_configs_check_sandbox(&prometheus->jobs[i]->discovery, fs, err))
             return err_wrap(err, "scrape job %s", bind_quote(prometheus->jobs[i]->job_name).text);

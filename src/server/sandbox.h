@@ -8,7 +8,7 @@
 #ifndef TOCSIN_SERVER_SANDBOX_H
 #define TOCSIN_SERVER_SANDBOX_H
 
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "server/runtime/options.h"
 
 /* Returns the directories that a process writes to, in the arena. The process runs either the

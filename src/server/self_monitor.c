@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "base/utf8.h"
+#include "config/alertmanager/alertmanager_config.h"
 #include "dispatch/route.h"
 #include "io/os/clock_io.h"
 #include "io/os/periodic_task.h"
@@ -38,7 +39,9 @@ static int64_t flush_delay_ms(void *arg, struct labels labels)
     const struct config *config = reload_config(monitor->options.process->reload);
     struct err err = { 0 };
     struct route_tree *tree =
-        config->route ? route_tree_new(config->route, &(struct route_env){ 0 }, &err) : NULL;
+        config->alertmanager->route
+            ? route_tree_new(config->alertmanager->route, &(struct route_env){ 0 }, &err)
+            : NULL;
     int64_t longest_ms = 0;
 
     if (tree) {

@@ -75,12 +75,12 @@ void shadow_mode_restrict_config(const struct options *flags, struct config *con
 {
     if (!options_is_shadow(flags))
         return;
-    config->prometheus.alerting.alertmanagers_count = 0;
-    config->prometheus.remote_write_count = 0;
+    config->prometheus->alerting.alertmanagers_count = 0;
+    config->prometheus->remote_write_count = 0;
 
     /* On production's host, these would be production's files. */
-    config->global.prometheus.query_log_file = STR_EMPTY;
-    for (size_t i = 0; i < config->prometheus.jobs_count; i++)
-        ((struct scrape_config *)discard_const(config->prometheus.jobs[i]))->failure_log_file =
+    config->prometheus->global.query_log_file = STR_EMPTY;
+    for (size_t i = 0; i < config->prometheus->jobs_count; i++)
+        ((struct scrape_config *)discard_const(config->prometheus->jobs[i]))->failure_log_file =
             STR_EMPTY;
 }

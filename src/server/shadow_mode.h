@@ -9,7 +9,7 @@
 #ifndef TOCSIN_SERVER_SHADOW_MODE_H
 #define TOCSIN_SERVER_SHADOW_MODE_H
 
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "server/runtime/features.h"
 #include "server/runtime/options.h"
 

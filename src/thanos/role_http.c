@@ -2,7 +2,8 @@
  * and passes other requests to the router of the role. */
 #include "thanos/role_http.h"
 
-#include "api/web/web_access.h"
+#include "api/access/web_access.h"
+#include "api/web/web_exchange.h"
 #include "base/log.h"
 #include "base/version.h"
 #include "io/http/compress.h"
@@ -79,7 +80,7 @@ static enum request_class admit(void *arg, struct http_exchange *exchange)
     const struct role_http *http = arg;
     const struct builtin_route *route = find_builtin_route(http, exchange);
     if (!route)
-        return web_access_admit(http->router, exchange);
+        return web_exchange_admit(http->router, exchange);
     if (access_permits(&exchange->access, route->roles))
         return route->class;
     access_respond_denied(&exchange->access, route->roles, &exchange->response);
@@ -91,7 +92,7 @@ static void handle(void *arg, struct http_exchange *exchange)
     const struct role_http *http = arg;
     const struct builtin_route *route = find_builtin_route(http, exchange);
     if (!route) {
-        web_access_serve(http->router, exchange);
+        web_exchange_serve(http->router, exchange);
         return;
     }
     route->serve(http, exchange);
@@ -102,7 +103,7 @@ static void audit_rejection(void *arg, struct http_exchange *exchange)
 {
     const struct role_http *http = arg;
     if (http->router)
-        web_access_rejected(http->router, exchange);
+        web_exchange_rejected(http->router, exchange);
 }
 
 static bool start_listener(void *arg, struct err *err)

@@ -4,6 +4,7 @@
 #include "base/num.h"
 #include "base/url/url.h"
 #include "base/utf8.h"
+#include "config/loader/loader.h"
 #include "discovery/target_address.h"
 #include "model/config_types.h"
 #include "model/relabel_config.h"
@@ -213,16 +214,15 @@ bool ruler_input_error(const struct ruler_input *input, struct err *err)
     return err_wrap(err, "%.*s", STR_ARG(input->name));
 }
 
-/* Parses an input into a document that the configuration owns. */
-static bool parse_input(struct config *config, struct str yaml, const struct yaml_node **root,
+/* Parses an input into a document that the binding's cleanups release. */
+static bool parse_input(struct binding *binding, struct str yaml, const struct yaml_node **root,
                         struct err *err)
 {
-    struct config_file *file = ARENA_NEW(&config->arena, struct config_file);
-    file->next = config->files;
-    config->files = file;
-    if (!yaml_parse(&file->doc, yaml, err))
+    struct yaml_doc *doc = ARENA_NEW(binding->arena, struct yaml_doc);
+    bind_cleanup_add(binding, config_release_document, doc);
+    if (!yaml_parse(doc, yaml, err))
         return false;
-    *root = file->doc.root;
+    *root = doc->root;
     return true;
 }
 
@@ -275,9 +275,9 @@ static struct str escape_bytes(struct arena *a, struct str text, struct str spec
 static bool bind_alert_relabeling(struct config *config, struct binding *binding, struct str yaml,
                                   struct err *err)
 {
-    struct alerting_config *alerting = &config->prometheus.alerting;
+    struct alerting_config *alerting = &config->prometheus->alerting;
     struct member rules = { .key = "alert_relabel_configs" };
-    return parse_input(config, yaml, &rules.value, err) &&
+    return parse_input(binding, yaml, &rules.value, err) &&
            bind_document(binding, &alerting_config_bind, new_mapping(binding->arena, &rules, 1),
                          alerting, err) &&
            relabel_rules_finish(alerting->alert_relabel, alerting->alert_relabel_count, NAMES_UTF8,
@@ -395,7 +395,7 @@ static bool bind_discovery(struct binding *binding, const struct ruler_peers *pe
 static bool set_alertmanagers(struct config *config, struct binding *binding,
                               struct ruler_peers_list list, int64_t dns_ms, struct err *err)
 {
-    struct alerting_config *alerting = &config->prometheus.alerting;
+    struct alerting_config *alerting = &config->prometheus->alerting;
     alerting->alertmanagers =
         arena_alloc_array(binding->arena, list.n, sizeof *alerting->alertmanagers);
     alerting->alertmanagers_count = list.n;
@@ -430,7 +430,7 @@ static bool bind_alertmanagers(struct config *config, struct binding *binding,
             return err_set(err, ERR_INVALID,
                            "--alertmanagers.url and --alertmanagers.config* parameters cannot be "
                            "defined at the same time");
-        if (!parse_input(config, ruler->alertmanagers.yaml, &root, err) ||
+        if (!parse_input(binding, ruler->alertmanagers.yaml, &root, err) ||
             !read_alertmanagers(binding->arena, root, &list, err) ||
             !set_alertmanagers(config, binding, list, ruler->dns_ms, err))
             return ruler_input_error(&ruler->alertmanagers, err);
@@ -459,7 +459,7 @@ static bool bind_remote_write(struct config *config, struct binding *binding, st
     const struct yaml_node *root;
     if (str_trim(yaml).n == 0)
         return true;
-    if (!parse_input(config, yaml, &root, err))
+    if (!parse_input(binding, yaml, &root, err))
         return false;
 
     const struct member section = { "remote_write", yaml_get(root, STR("remote_write")) };
@@ -470,15 +470,15 @@ static bool bind_remote_write(struct config *config, struct binding *binding, st
     if (!bind_document(binding, &prometheus_remote_bind, new_mapping(binding->arena, &section, 1),
                        &bound, err))
         return false;
-    config->prometheus.remote_write = bound.remote_write;
-    config->prometheus.remote_write_count = bound.remote_write_count;
+    config->prometheus->remote_write = bound.remote_write;
+    config->prometheus->remote_write_count = bound.remote_write_count;
     return remote_writes_finish(bound.remote_write, bound.remote_write_count, NAMES_UTF8,
                                 WORKING_DIR, binding->arena, err);
 }
 
 static bool set_global(struct config *config, const struct ruler_config *ruler, struct err *err)
 {
-    struct prometheus_global_config *global = &config->global.prometheus;
+    struct prometheus_global_config *global = &config->prometheus->global;
     if (ruler->interval_ms < 0 || ruler->query_offset_ms < 0)
         return err_set(err, ERR_INVALID,
                        "--eval-interval and --rule-query-offset may not be negative");
@@ -495,14 +495,14 @@ static bool set_global(struct config *config, const struct ruler_config *ruler, 
         pairs[i] = (struct str_pair){ label.name, label.value };
     }
     global->external_labels = (struct str_map){ pairs, ruler->labels.n };
-    global->external = ruler->labels;
+    config->external_labels = ruler->labels;
     return true;
 }
 
 static bool fill_config(struct config *config, struct binding *binding,
                         const struct ruler_config *ruler, struct err *err)
 {
-    config->prometheus.rule_files = ruler->rule_files;
+    config->prometheus->rule_files = ruler->rule_files;
     if (!bind_remote_write(config, binding, ruler->remote_write.yaml, err))
         return ruler_input_error(&ruler->remote_write, err);
 
@@ -510,7 +510,7 @@ static bool fill_config(struct config *config, struct binding *binding,
     if (!bind_alert_relabeling(config, binding, ruler->alert_relabel.yaml, err))
         return ruler_input_error(&ruler->alert_relabel, err);
     return set_global(config, ruler, err) &&
-           prepend_label_rules(&config->prometheus.alerting, binding, ruler, err) &&
+           prepend_label_rules(&config->prometheus->alerting, binding, ruler, err) &&
            bind_alertmanagers(config, binding, ruler, err);
 }
 

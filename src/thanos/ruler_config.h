@@ -10,7 +10,7 @@
 #include "base/err.h"
 #include "base/yaml/bind.h"
 #include "base/yaml/doc.h"
-#include "config/config.h"
+#include "config/prometheus/prometheus_config.h"
 #include "model/labels.h"
 #include "thanos/role.h"
 

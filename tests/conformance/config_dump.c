@@ -1,7 +1,7 @@
 /* Checks that the server prints a configuration exactly as Alertmanager 0.35 does
  * (alertmanager/configs/dumps.jsonl). For every valid file, the printed configuration must also
  * load and print identically. */
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "io/os/fs_posix.h"
 #include "lib/cases.h"
 

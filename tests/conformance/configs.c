@@ -2,7 +2,7 @@
  * (alertmanager/configs). An error must contain the key phrase of the case. Template globs are
  * checked too, as in `amtool check-config`. */
 #include "base/glob.h"
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "io/os/fs_posix.h"
 #include "lib/cases.h"
 
@@ -19,8 +19,8 @@ static bool load(struct str text, struct str path, struct err *err)
     if (!config_load(text, &options, &c, NULL, err))
         return false;
     bool ok = true;
-    for (size_t i = 0; ok && i < c->templates.n; i++)
-        ok = glob_list(fs_posix(), c->templates.v[i], &files, err);
+    for (size_t i = 0; ok && i < c->alertmanager->templates.n; i++)
+        ok = glob_list(fs_posix(), c->alertmanager->templates.v[i], &files, err);
     buf_deinit(&files);
     config_release(c);
     return ok;

@@ -1,6 +1,6 @@
 /* Compares the output of /api/v1/status/config with a recording of a Prometheus that ran with the
  * configuration in live_setup.json. */
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "lib/cases.h"
 
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* Checks that tocsin accepts and rejects the same configuration and rule files as Prometheus
  * (prometheus/config and prometheus/rules). The number of errors that contain the expected phrase
  * is only printed, because the cases come from several releases with different messages. */
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "io/os/fs_posix.h"
 #include "lib/cases.h"
 #include "rules/rule_file.h"

@@ -1,6 +1,6 @@
 /* Compares routing with amtool (alertmanager/routing): the receivers that a label set reaches, and
  * the printed tree. Label arguments that amtool rejects must be rejected too. */
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "dispatch/route_print.h"
 #include "lib/cases.h"
 
@@ -24,7 +24,7 @@ static bool load(struct loaded *loaded, const json_t *value)
     bool ok = cases_read(path, &text) &&
               config_load(buf_view(&text), &options, &loaded->config, NULL, &err);
     if (ok) {
-        loaded->tree = route_tree_new(loaded->config->route, &env, &err);
+        loaded->tree = route_tree_new(loaded->config->alertmanager->route, &env, &err);
         ok = loaded->tree != NULL;
     }
     if (!ok)

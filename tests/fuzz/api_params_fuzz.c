@@ -1,9 +1,10 @@
 /* Passes the input as the query of every GET endpoint of /api/v2, including /api/v2/tocsin. The
  * backend has a few alerts, a silence and a history. Each request must get one response, with valid
  * JSON and without a server error. "@" in the input stands for the fingerprint of an alert. */
+#include "api/alertmanager/v2.h"
 #include "api/api.h"
 #include "base/json/reader.h"
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "lib/alert_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

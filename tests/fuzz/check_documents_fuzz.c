@@ -1,6 +1,6 @@
 /* Fuzzes how `tocsinctl check` divides a file, and its check of the rules that it finds. */
 #include "cmd/tocsinctl/check/check_int.h"
-#include "config/check.h"
+#include "config/loader/check.h"
 
 #include <stdint.h>
 

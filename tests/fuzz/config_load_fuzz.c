@@ -1,9 +1,9 @@
 /* Fuzzes configuration loading in each matcher mode. Loading, dumping and freeing must not leak or
  * fail an assertion. The dump is loaded again, because masked secrets and filled-in defaults are
  * valid input. */
-#include "config/config.h"
-#include "config/extensions.h"
-#include "config/lint.h"
+#include "config/alertmanager/lint.h"
+#include "config/loader/extensions.h"
+#include "config/loader/loader.h"
 
 #include <stdint.h>
 

@@ -15,7 +15,8 @@ static const char CONFIG[] =
 static void run_tests(struct arena *arena, const struct config *config, struct str text)
 {
     struct err err = { 0 };
-    struct route_tree *tree = route_tree_new(config->route, &(struct route_env){ 0 }, &err);
+    struct route_tree *tree =
+        route_tree_new(config->alertmanager->route, &(struct route_env){ 0 }, &err);
     struct routing routing;
     routing_init(&routing, arena, config, tree);
 

@@ -139,40 +139,43 @@ struct dispatch_config alert_fixture_read(const char *yaml)
     const struct config *config = owner->config;
 
     struct notify_receiver *receivers =
-        arena_alloc_array(&owner->arena, config->receivers_count, sizeof *receivers);
-    for (size_t i = 0; i < config->receivers_count; i++)
-        receivers[i] = compile_receiver(&owner->arena, &config->receivers[i]);
+        arena_alloc_array(&owner->arena, config->alertmanager->receivers_count, sizeof *receivers);
+    for (size_t i = 0; i < config->alertmanager->receivers_count; i++)
+        receivers[i] = compile_receiver(&owner->arena, &config->alertmanager->receivers[i]);
 
-    struct notify_window *windows = arena_alloc_array(
-        &owner->arena, config->time_intervals_count + config->mute_time_intervals_count,
-        sizeof *windows);
-    size_t windows_count =
-        add_windows(windows, config->time_intervals, config->time_intervals_count);
-    windows_count += add_windows(windows + windows_count, config->mute_time_intervals,
-                                 config->mute_time_intervals_count);
+    struct notify_window *windows =
+        arena_alloc_array(&owner->arena,
+                          config->alertmanager->time_intervals_count +
+                              config->alertmanager->mute_time_intervals_count,
+                          sizeof *windows);
+    size_t windows_count = add_windows(windows, config->alertmanager->time_intervals,
+                                       config->alertmanager->time_intervals_count);
+    windows_count += add_windows(windows + windows_count, config->alertmanager->mute_time_intervals,
+                                 config->alertmanager->mute_time_intervals_count);
 
     struct inhibit_rule *rules =
-        arena_alloc_array(&owner->arena, config->inhibit_rules_count, sizeof *rules);
-    for (size_t i = 0; i < config->inhibit_rules_count; i++)
-        rules[i] = inhibit_rule_of(&config->inhibit_rules[i]);
+        arena_alloc_array(&owner->arena, config->alertmanager->inhibit_rules_count, sizeof *rules);
+    for (size_t i = 0; i < config->alertmanager->inhibit_rules_count; i++)
+        rules[i] = inhibit_rule_of(&config->alertmanager->inhibit_rules[i]);
 
     refcount_init(&owner->receivers.refs);
     owner->receivers.v = receivers;
-    owner->receivers.n = config->receivers_count;
+    owner->receivers.n = config->alertmanager->receivers_count;
     owner->receivers.external_url = STR("http://am");
     owner->receivers.context = owner;
     owner->receivers.free = config_owner_free;
 
-    struct route_env env = { receivers, config->receivers_count, windows, windows_count };
-    struct route_tree *tree = route_tree_new(config->route, &env, &err);
+    struct route_env env = { receivers, config->alertmanager->receivers_count, windows,
+                             windows_count };
+    struct route_tree *tree = route_tree_new(config->alertmanager->route, &env, &err);
     if (!tree)
         die("routes", &err);
     return (struct dispatch_config){ .routes = tree,
                                      .receivers = &owner->receivers,
                                      .rules = rules,
-                                     .heartbeats = config->heartbeats,
-                                     .heartbeats_count = config->heartbeats_count,
-                                     .rules_count = config->inhibit_rules_count };
+                                     .heartbeats = config->alertmanager->heartbeats,
+                                     .heartbeats_count = config->alertmanager->heartbeats_count,
+                                     .rules_count = config->alertmanager->inhibit_rules_count };
 }
 
 void alert_fixture_configure(struct alert_fixture *fixture, const char *yaml)

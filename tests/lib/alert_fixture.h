@@ -16,7 +16,7 @@
 #ifndef TOCSIN_TESTS_LIB_ALERT_FIXTURE_H
 #define TOCSIN_TESTS_LIB_ALERT_FIXTURE_H
 
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "dispatch/dispatch.h"
 
 #define ALERT_FIXTURE_EPOCH 1767225600 /* 2026-01-01T00:00:00Z */

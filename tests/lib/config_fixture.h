@@ -2,7 +2,7 @@
 #ifndef TOCSIN_TESTS_LIB_CONFIG_FIXTURE_H
 #define TOCSIN_TESTS_LIB_CONFIG_FIXTURE_H
 
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "lib/scenario.h"
 
 /* Replaces *c, which may be NULL, with the configuration of the current step and releases the old

@@ -9,7 +9,7 @@
 #include "api/alertmanager/acks.h"
 
 #include "api/alertmanager/silence_scope.h"
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 #include "base/json/reader.h"
 #include "base/mem.h"
 #include "base/minmax.h"

@@ -2,7 +2,7 @@
  * rules and silences are compared with the majority, so every replica reports the same outlier.
  * Shards differ in their targets and rules on purpose, so configurations and rules are compared
  * only within a shard. Silences are compared across the whole cluster. */
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 #include "api/time_param.h"
 #include "base/json/writer.h"
 

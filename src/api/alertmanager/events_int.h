@@ -2,7 +2,7 @@
 #ifndef TOCSIN_API_ALERTMANAGER_EVENTS_INT_H
 #define TOCSIN_API_ALERTMANAGER_EVENTS_INT_H
 
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 
 /* Applies a filter to an event's labels. A group has only some labels of its alerts, so matchers
  * on other labels are skipped; at least one matcher must apply. */

@@ -1,5 +1,5 @@
 /* GET /api/v2/tocsin/flags returns the values and the defaults of the flags. */
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 
 void api_get_flags(struct api_call *call)
 {

@@ -3,7 +3,7 @@
  * POST /api/v2/tocsin/heartbeats/<name> pings one. It accepts any body, so the URL can be the
  * target of another server's webhook. GET and HEAD do the same, for clients that can only fetch a
  * URL. A ping is persisted like a posted alert. */
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 
 #include "base/json/reader.h"
 
@@ -71,7 +71,8 @@ void api_post_heartbeat(struct api_call *call)
 {
     const struct str name = http_route_param(&call->route, STR("name"));
     if (!call->config ||
-        !heartbeat_config_find(call->config->heartbeats, call->config->heartbeats_count, name)) {
+        !heartbeat_config_find(call->config->alertmanager->heartbeats,
+                               call->config->alertmanager->heartbeats_count, name)) {
         api_respond_string(call, 404, STR("name: no heartbeat with this name is configured"));
         return;
     }

@@ -1,7 +1,7 @@
 /* GET /api/v2/tocsin/intervals lists the configured time intervals, which recurring silences can
  * name. Each entry says whether the interval contains the current time, and until when that
  * holds. */
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 
 static void write_intervals(const struct api_call *call, struct json_writer *writer,
                             const struct named_interval_config *intervals, size_t count)
@@ -27,9 +27,10 @@ void api_get_intervals(struct api_call *call)
     api_body_begin(call, &writer);
     jw_array(&writer);
     if (config) {
-        write_intervals(call, &writer, config->time_intervals, config->time_intervals_count);
-        write_intervals(call, &writer, config->mute_time_intervals,
-                        config->mute_time_intervals_count);
+        write_intervals(call, &writer, config->alertmanager->time_intervals,
+                        config->alertmanager->time_intervals_count);
+        write_intervals(call, &writer, config->alertmanager->mute_time_intervals,
+                        config->alertmanager->mute_time_intervals_count);
     }
     jw_array_end(&writer);
     api_body_end_tagged(call);

@@ -7,17 +7,6 @@
 #define LIMIT_MAX           5000
 #define TEXT_CHARACTERS_MAX 300
 
-struct labels listing_filter_labels(struct listing *listing)
-{
-    struct label *pairs = arena_alloc_array(listing->arena, listing->filters.n, sizeof *pairs);
-    size_t count = 0;
-    for (size_t i = 0; i < listing->filters.n; i++)
-        if (listing->filters.v[i].op == MATCH_EQ)
-            pairs[count++] =
-                (struct label){ listing->filters.v[i].name, listing->filters.v[i].value };
-    return labels_normalize(pairs, count);
-}
-
 void listing_respond(struct listing *listing, struct api_op *op,
                      void (*write_members)(struct listing *listing), void (*end)(void *state))
 {

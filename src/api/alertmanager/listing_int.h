@@ -6,7 +6,7 @@
 #ifndef TOCSIN_API_ALERTMANAGER_LISTING_INT_H
 #define TOCSIN_API_ALERTMANAGER_LISTING_INT_H
 
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 #include "base/json/writer.h"
 
 struct listed_group {
@@ -139,9 +139,6 @@ struct str listing_shorten(const struct listing *listing, struct str text);
 /* Parses an ID parameter and sets *id to 0 if it is absent. On failure, responds with 400 and
  * returns false. */
 MUST_CHECK bool listing_param_id(struct api_call *call, struct str name, uint64_t *id);
-
-/* Returns the labels that the filter's equality matchers specify. */
-struct labels listing_filter_labels(struct listing *listing);
 
 /* Returns the alert's labels for an alert event, and the group's labels for a notification event.
  */

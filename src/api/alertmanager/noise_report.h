@@ -7,7 +7,7 @@
 #ifndef TOCSIN_API_ALERTMANAGER_NOISE_REPORT_H
 #define TOCSIN_API_ALERTMANAGER_NOISE_REPORT_H
 
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 
 /* An alert flaps if it fires again at most this long after it ended. */
 #define NOISE_FLAP_WINDOW_MS (30 * 60 * 1000)

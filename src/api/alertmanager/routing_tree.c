@@ -115,8 +115,8 @@ static void write_routes(struct listing *listing)
 
     count_routes(listing, counts);
     if (listing->filters.n) {
-        const size_t matched_count =
-            route_tree_match(tree, listing_filter_labels(listing), matched, routes_count);
+        const size_t matched_count = route_tree_match(
+            tree, api_filter_labels(listing->arena, &listing->filters), matched, routes_count);
         for (size_t i = 0; i < matched_count; i++)
             counts[matched[i]].matched = true;
     }

@@ -1,6 +1,6 @@
 /* GET /api/v2/tocsin/session returns the running components, the limit of an acknowledgement, the
  * authenticated user and the user's roles and scopes. */
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 #include "io/auth/auth.h"
 
 static void write_scopes(struct json_writer *w, struct access_scopes scopes)

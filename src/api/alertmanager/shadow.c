@@ -1,5 +1,5 @@
 /* GET /api/v2/tocsin/shadow returns the report of a shadow. */
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 #include "api/time_param.h"
 #include "base/minmax.h"
 

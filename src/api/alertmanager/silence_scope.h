@@ -6,7 +6,7 @@
 #ifndef TOCSIN_API_ALERTMANAGER_SILENCE_SCOPE_H
 #define TOCSIN_API_ALERTMANAGER_SILENCE_SCOPE_H
 
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 
 /* Returns true if there are no scopes, or if the alert has all labels of one. */
 bool silence_scope_permits_alert(const struct access_scopes *scopes, const struct alert *alert);

@@ -1,7 +1,7 @@
 /* The endpoints /api/v2/silences and /api/v2/silence/{id}. A list is read from a view, then sorted
  * and encoded on the threads for reads. The backend completes a write only after
  * the journal has synced it, so a successful response means that the silence is durable. */
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 
 #include "api/alertmanager/listing_int.h"
 #include "api/alertmanager/silence_decode.h"

@@ -644,9 +644,10 @@ static void write_receivers(struct summary *summary)
 {
     struct json_writer *w = &summary->listing.json;
     jw_key_array(w, STR("receivers"));
-    for (size_t i = 0; summary->listing.config && i < summary->listing.config->receivers_count; i++)
-        if (summary->listing.config->receivers[i].used)
-            jw_str(w, summary->listing.config->receivers[i].name);
+    for (size_t i = 0;
+         summary->listing.config && i < summary->listing.config->alertmanager->receivers_count; i++)
+        if (summary->listing.config->alertmanager->receivers[i].used)
+            jw_str(w, summary->listing.config->alertmanager->receivers[i].name);
     jw_array_end(w);
 }
 

@@ -5,7 +5,7 @@
  * dispatcher, so they leave no trace in the alerts, the notification log or the history. */
 #include "api/alertmanager/test_notification.h"
 
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 #include "base/json/reader.h"
 #include "base/metric_global.h"
 

@@ -1,7 +1,7 @@
 /* The route table of /api/v2, the checks that precede every handler, and the small endpoints. The
  * checks run in go-openapi's order: path, method, Accept (for requests without a body),
  * Content-Type, parameters, body. */
-#include "api/api.h"
+#include "api/alertmanager/v2.h"
 
 #include "api/alertmanager/alerts_decode.h"
 #include "api/alertmanager/incident.h"
@@ -10,7 +10,7 @@
 #include "base/log.h"
 #include "base/minmax.h"
 #include "base/utf8.h"
-#include "config/config.h"
+#include "config/alertmanager/alertmanager_config.h"
 #include "io/http/header.h"
 
 #define RESOLVE_TIMEOUT_DEFAULT_MS (5 * 60 * 1000)
@@ -53,9 +53,9 @@ static void get_receivers(struct api_call *call)
     struct json_writer w;
     api_body_begin(call, &w);
     jw_array(&w);
-    for (size_t i = 0; call->config && i < call->config->receivers_count; i++)
-        if (api_matches(call, &labels, call->config->receivers[i].labels))
-            write_receiver(&w, &call->config->receivers[i]);
+    for (size_t i = 0; call->config && i < call->config->alertmanager->receivers_count; i++)
+        if (api_matches(call, &labels, call->config->alertmanager->receivers[i].labels))
+            write_receiver(&w, &call->config->alertmanager->receivers[i]);
     jw_array_end(&w);
     matchers_deinit(&labels);
     api_body_end(call);
@@ -164,8 +164,8 @@ static void post_alerts(struct api_call *call)
         .now = call->now,
         .local_zone = call->config ? call->config->local_zone : NULL,
         .address = str_sub(call->req->peer, 0, str_rfind_byte(call->req->peer, ':')),
-        .resolve_timeout_ms =
-            call->config ? call->config->global.resolve_timeout_ms : RESOLVE_TIMEOUT_DEFAULT_MS,
+        .resolve_timeout_ms = call->config ? call->config->alertmanager->global.resolve_timeout_ms
+                                           : RESOLVE_TIMEOUT_DEFAULT_MS,
         .classic_names = call->api->mode == MATCHER_CLASSIC,
         .bytes_max = max_u64(room_bytes / 2, usage.limit_bytes / 32),
     };

@@ -15,10 +15,11 @@
 #include "api/alertmanager/events_int.h"
 #include "api/alertmanager/forecast_int.h"
 #include "api/alertmanager/timeline_int.h"
-#include "api/alertmanager/why_int.h"
+#include "api/rule_state.h"
 #include "api/time_param.h"
 #include "base/minmax.h"
 #include "base/spelling.h"
+#include "base/wire/pb.h"
 #include "model/duration.h"
 #include "silence/ack.h"
 
@@ -29,6 +30,33 @@
 
 /* The most other incidents of an alert that are described. */
 #define OTHERS_MAX 5
+
+/* See enum rule_state_field. */
+struct why_rule {
+    struct labels labels;
+    struct str description;
+    bool is_active;
+};
+
+static struct why_rule decode_rule_state(struct arena *arena, struct str message)
+{
+    enum { PAIR_NAME = 1, PAIR_VALUE };
+    struct label *pairs =
+        arena_alloc_array(arena, pb_count(message, RULE_STATE_LABEL), sizeof *pairs);
+    struct pb_field fields[RULE_STATE_FIELDS];
+    struct pb_reader reader;
+    struct str pair;
+    size_t count = 0;
+
+    pb_reader_init(&reader, message);
+    while (pb_next_bytes(&reader, RULE_STATE_LABEL, &pair))
+        if (pb_last_fields(pair, fields, ARRAY_LEN(fields)))
+            pairs[count++] = (struct label){ fields[PAIR_NAME].bytes, fields[PAIR_VALUE].bytes };
+
+    (void)pb_last_fields(message, fields, ARRAY_LEN(fields));
+    return (struct why_rule){ labels_normalize(pairs, count), fields[RULE_STATE_DESCRIPTION].bytes,
+                              pb_bool(&fields[RULE_STATE_IS_ACTIVE]) };
+}
 
 /* One route that the alert matches. */
 struct route_path {
@@ -220,16 +248,18 @@ static void find_subjects(const struct api_call *call, struct why *why)
     if (why->subjects_count)
         return;
 
-    why->similar_name.word = labels_get(listing_filter_labels(&why->listing), STR("alertname"));
+    why->similar_name.word =
+        labels_get(api_filter_labels(why->listing.arena, &why->listing.filters), STR("alertname"));
     why->similar_name.edits_max = 3;
     for (size_t i = 0; i < view->alerts_count && !api_cancelled(call); i++)
         spelling_consider(&why->similar_name,
                           alert_label_value(view->alerts[i].alert, STR("alertname")));
 
     /* The current state of a rule says nothing about an earlier time. */
-    struct why_rule rule = { .labels = listing_filter_labels(&why->listing) };
-    if (why->time == INT64_MAX)
-        rule = why_rule_find(call, &why->listing);
+    struct why_rule rule = { .labels =
+                                 api_filter_labels(why->listing.arena, &why->listing.filters) };
+    if (why->time == INT64_MAX && call->fetched.n)
+        rule = decode_rule_state(why->listing.arena, call->fetched);
 
     /* Restrict the history to this alert, and exclude other alerts of the same rule. */
     if (rule.is_active && !why->wanted_fp)
@@ -237,7 +267,8 @@ static void find_subjects(const struct api_call *call, struct why *why)
 
     /* The request names another fingerprint, so the rule's active alert does not explain it. */
     if (rule.is_active && why->wanted_fp != labels_fingerprint(rule.labels))
-        rule = (struct why_rule){ .labels = listing_filter_labels(&why->listing) };
+        rule = (struct why_rule){ .labels = api_filter_labels(why->listing.arena,
+                                                              &why->listing.filters) };
     why->subjects[why->subjects_count++] =
         (struct subject){ .labels = rule.labels, .rule_state = rule.description };
 }
@@ -324,7 +355,8 @@ static void add_resolved_match(struct why *why, const struct history_event *even
 /* Finds the resolved alerts that match, and the last firing of each subject. */
 static void read_firings(struct why *why, struct history_view *history)
 {
-    const struct str name = labels_get(listing_filter_labels(&why->listing), STR("alertname"));
+    const struct str name =
+        labels_get(api_filter_labels(why->listing.arena, &why->listing.filters), STR("alertname"));
     if (why->wanted_fp)
         history_view_select_alert(history, why->wanted_fp);
     else if (name.n)

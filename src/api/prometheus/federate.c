@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "base/minmax.h"
-#include "config/config.h"
+#include "config/prometheus/prometheus_config.h"
 #include "io/http/compress.h"
 #include "model/expfmt/samples.h"
 
@@ -107,8 +107,7 @@ static struct labels exported_labels(struct label *out, struct labels series,
  * prevents the scraping server from attaching its own. */
 static struct labels external_labels(const struct api_call *call)
 {
-    struct labels external =
-        call->config ? call->config->global.prometheus.external : (struct labels){ 0 };
+    struct labels external = call->config ? call->config->external_labels : (struct labels){ 0 };
     if (labels_has(external, STR("instance")))
         return external;
 

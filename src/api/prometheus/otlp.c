@@ -3,7 +3,7 @@
 #include "api/prometheus/v1_int.h"
 #include "base/minmax.h"
 #include "base/wire/gzip.h"
-#include "config/config.h"
+#include "config/prometheus/prometheus_config.h"
 
 static bool is_json(const struct api_call *call)
 {
@@ -40,7 +40,7 @@ static void handle_otlp(struct api_call *call)
     struct err err = { 0 };
     struct str bytes = call->req->body;
     struct write_response result = { .status = 400 };
-    const struct otlp_settings settings = { .config = &call->config->prometheus.otlp,
+    const struct otlp_settings settings = { .config = &call->config->prometheus->otlp,
                                             .lookback_ms = call->v1->query.lookback_ms,
                                             .type_and_unit =
                                                 call->v1->query.features & PROMQL_TYPE_AND_UNIT,

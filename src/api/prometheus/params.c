@@ -116,6 +116,7 @@ struct api_v1_job *v1_job(struct api_call *call)
 {
     if (!call->job) {
         call->job = ARENA_NEW(call->req->arena, struct api_v1_job);
+        call->end_job = api_v1_end;
         call->job->storage = call->v1->query.storage;
         call->job->timeout_ms =
             call->v1->query.timeout_ms ? call->v1->query.timeout_ms : TIMEOUT_DEFAULT_MS;

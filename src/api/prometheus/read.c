@@ -5,7 +5,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/wire/snappy.h"
-#include "config/config.h"
+#include "config/prometheus/prometheus_config.h"
 
 enum { CHUNK_BYTES = 64 * 1024 };
 
@@ -117,7 +117,7 @@ static void handle_read(struct api_call *call)
     struct err err = { 0 };
     struct read_request request;
     const struct read_source source = { .storage = call->v1->tsdb.storage,
-                                        .external = call->config->global.prometheus.external };
+                                        .external = call->config->external_labels };
 
     arena_init(&response->arena, ARENA_NO_LIMIT);
     bool ok = snappy_decode(call->req->body, REMOTE_READ_REQUEST_BYTES_MAX, &message, &err) &&

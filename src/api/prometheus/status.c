@@ -3,7 +3,7 @@
 #include "api/prometheus/v1_int.h"
 
 #include "base/num.h"
-#include "config/config.h"
+#include "config/prometheus/prometheus_config.h"
 #include "model/duration.h"
 #include "model/sizes.h"
 

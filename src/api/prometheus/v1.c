@@ -223,8 +223,6 @@ static void transfer_reservation(struct api_call *call)
 void api_v1_end(struct api_call *call)
 {
     struct api_v1_job *job = call->job;
-    if (!job)
-        return;
     if (job->ended)
         job->ended(call);
     transfer_reservation(call);

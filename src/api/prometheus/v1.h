@@ -13,6 +13,7 @@
 #include "api/api.h"
 #include "base/json/writer.h"
 #include "base/regex/regex.h"
+#include "config/prometheus/prometheus_config.h"
 #include "model/storage/admin.h"
 #include "promql/promql.h"
 #include "remote/receive.h"
@@ -267,7 +268,10 @@ void api_v1_work(struct api_call *call);
 /* Responds with 503 instead of running the job, for example when the queue is full. */
 void api_v1_reject(struct api_call *call, const char *why);
 
-/* Frees the job's resources. api_finish() calls this function. */
+/* Handles a request for API_RULE_STATE_PATH (api/rule_state.h). */
+void api_get_rule_state(struct api_call *call);
+
+/* Frees the resources of the call's job, which must exist. api_finish() calls this function. */
 void api_v1_end(struct api_call *call);
 
 /* Writes the build information that /version returns. */

@@ -14,7 +14,9 @@
  * carries an identity to the metrics process, so a client has none to forge. */
 #include "api/web/web.h"
 
+#include "api/alertmanager/v2.h"
 #include "api/prometheus/v1.h"
+#include "api/rule_state.h"
 #include "api/web/web_ui.h"
 #include "base/log.h"
 #include "base/metric_global.h"
@@ -835,6 +837,7 @@ static void handle_after_startup(struct web_call *request)
     struct str path;
     request->call.api = web->api;
     request->call.v1 = web->v1;
+    request->call.patterns.memory = web->v1 ? web->v1->memory : NULL;
     if (!find_path(request, &path))
         return;
 

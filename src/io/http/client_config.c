@@ -477,3 +477,29 @@ void http_client_config_resolve(struct http_client_config *config, struct str ba
         config->http_headers[i].files =
             http_join_dir_list(arena, base, config->http_headers[i].files);
 }
+
+bool http_export_header_is_reserved(struct str name)
+{
+    static const struct str reserved[] = {
+        STR_INIT("host"),
+        STR_INIT("content-encoding"),
+        STR_INIT("content-length"),
+        STR_INIT("content-type"),
+        STR_INIT("user-agent"),
+        STR_INIT("connection"),
+        STR_INIT("keep-alive"),
+        STR_INIT("proxy-authenticate"),
+        STR_INIT("proxy-authorization"),
+        STR_INIT("www-authenticate"),
+        STR_INIT("accept-encoding"),
+        STR_INIT("x-prometheus-remote-write-version"),
+        STR_INIT("x-prometheus-remote-read-version"),
+        STR_INIT("x-amz-date"),
+        STR_INIT("x-amz-security-token"),
+        STR_INIT("x-amz-content-sha256"),
+    };
+    for (size_t i = 0; i < ARRAY_LEN(reserved); i++)
+        if (str_eq_nocase(name, reserved[i]))
+            return true;
+    return false;
+}

@@ -112,4 +112,7 @@ struct str http_join_dir(struct arena *arena, struct str base, struct str path);
 /* Applies http_join_dir() to each path. An absent list stays distinct from an empty one. */
 struct str_list http_join_dir_list(struct arena *arena, struct str base, struct str_list files);
 
+/* Returns whether the client sets this header itself, so that `headers` must not contain it. */
+bool http_export_header_is_reserved(struct str name);
+
 #endif

@@ -5,9 +5,9 @@
 
 #include "base/log.h"
 #include "base/mem.h"
-#include "config/delivery_hash.h"
-#include "config/lint.h"
-#include "config/template_files.h"
+#include "config/alertmanager/delivery_hash.h"
+#include "config/alertmanager/lint.h"
+#include "config/alertmanager/template_files.h"
 #include "io/net/tls.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
@@ -46,9 +46,9 @@ static bool parse_templates(struct compiled_config *compiled, struct fs *fs, str
     delivery_hash_add_config(hash, compiled->config);
 
     compiled->templates = default_templates_new();
-    for (size_t i = 0; ok && i < compiled->config->templates.n; i++)
-        ok = template_files_parse_hashed(compiled->templates, fs, compiled->config->templates.v[i],
-                                         hash, err);
+    for (size_t i = 0; ok && i < compiled->config->alertmanager->templates.n; i++)
+        ok = template_files_parse_hashed(compiled->templates, fs,
+                                         compiled->config->alertmanager->templates.v[i], hash, err);
 
     compiled->dispatch.delivery_hash = delivery_hash_end(hash);
     return ok || err_wrap(err, "failed to parse templates");
@@ -98,11 +98,12 @@ static void build_receiver(struct compiled_config *compiled, const struct config
 static void build_receivers(struct compiled_config *compiled, struct str external_url)
 {
     const struct config *config = compiled->config;
-    struct notify_receiver *receivers =
-        arena_alloc_array(&compiled->arena, config->receivers_count, sizeof *receivers);
-    for (size_t i = 0; i < config->receivers_count; i++)
-        if (config->receivers[i].used)
-            build_receiver(compiled, &config->receivers[i], &receivers[compiled->receivers.n++]);
+    struct notify_receiver *receivers = arena_alloc_array(
+        &compiled->arena, config->alertmanager->receivers_count, sizeof *receivers);
+    for (size_t i = 0; i < config->alertmanager->receivers_count; i++)
+        if (config->alertmanager->receivers[i].used)
+            build_receiver(compiled, &config->alertmanager->receivers[i],
+                           &receivers[compiled->receivers.n++]);
     compiled->receivers.v = receivers;
     compiled->receivers.external_url = arena_str(&compiled->arena, external_url);
 }
@@ -125,8 +126,8 @@ static bool load_receivers(struct compiled_config *compiled,
 {
     const struct http_client_config *checked = NULL;
     bool ok = true;
-    for (size_t i = 0; ok && i < compiled->config->receivers_count; i++) {
-        struct config_receiver *receiver = &compiled->config->receivers[i];
+    for (size_t i = 0; ok && i < compiled->config->alertmanager->receivers_count; i++) {
+        struct config_receiver *receiver = &compiled->config->alertmanager->receivers[i];
         for (size_t kind = 0; ok && receiver->used && kind < RECEIVER_KINDS; kind++) {
             char *integrations = receiver->kinds[kind].v;
             const struct receiver_type *type = receiver_types[kind];
@@ -146,19 +147,19 @@ static bool build_routes(struct compiled_config *compiled, struct err *err)
     size_t n;
     const struct notify_window *windows = config_windows(config, &compiled->arena, &n);
     const struct route_env env = { compiled->receivers.v, compiled->receivers.n, windows, n };
-    compiled->routes = route_tree_new(config->route, &env, err);
+    compiled->routes = route_tree_new(config->alertmanager->route, &env, err);
     return compiled->routes != NULL;
 }
 
 static void build_inhibit_rules(struct compiled_config *compiled)
 {
     const struct config *config = compiled->config;
-    struct inhibit_rule *rules =
-        arena_alloc_array(&compiled->arena, config->inhibit_rules_count, sizeof *rules);
-    for (size_t i = 0; i < config->inhibit_rules_count; i++)
-        rules[i] = inhibit_rule_of(&config->inhibit_rules[i]);
+    struct inhibit_rule *rules = arena_alloc_array(
+        &compiled->arena, config->alertmanager->inhibit_rules_count, sizeof *rules);
+    for (size_t i = 0; i < config->alertmanager->inhibit_rules_count; i++)
+        rules[i] = inhibit_rule_of(&config->alertmanager->inhibit_rules[i]);
     compiled->dispatch.rules = rules;
-    compiled->dispatch.rules_count = config->inhibit_rules_count;
+    compiled->dispatch.rules_count = config->alertmanager->inhibit_rules_count;
 }
 
 static void keep_rollback_finding(void *arg, const struct config_finding *finding)
@@ -223,9 +224,9 @@ struct compiled_config *compiled_config_new(struct config *config,
 
     compiled->dispatch.routes = compiled->routes;
     compiled->dispatch.receivers = &compiled->receivers;
-    compiled->dispatch.heartbeats = config->heartbeats;
-    compiled->dispatch.heartbeats_count = config->heartbeats_count;
-    compiled->dispatch.intervals = &config->intervals_by_name;
+    compiled->dispatch.heartbeats = config->alertmanager->heartbeats;
+    compiled->dispatch.heartbeats_count = config->alertmanager->heartbeats_count;
+    compiled->dispatch.intervals = &config->alertmanager->intervals_by_name;
     compiled->dispatch.hash = (uint64_t)config->hash;
     if (config->extensions.alerting.n)
         compiled->dispatch.hash ^= (uint64_t)config_hash(config->extensions.alerting);
@@ -245,7 +246,7 @@ struct compiled_config *compiled_config_of(struct notify_receivers *receivers)
 
 bool compiled_config_check_without_secret(const struct config *config, struct err *err)
 {
-    if (config->heartbeats_count == 0)
+    if (config->alertmanager->heartbeats_count == 0)
         return true;
 
     /* Find the file that has the section, for the error message. */
@@ -258,7 +259,7 @@ bool compiled_config_check_without_secret(const struct config *config, struct er
         "%.*s:%u: heartbeats cannot be replicated without a gossip secret while the HTTP port "
         "requires authentication or --cluster.require-secret is set; set "
         "TOCSIN_CLUSTER_SECRET_KEY_FILE, or disable clustering with --cluster.listen-address=\"\"",
-        STR_ARG(path), config->heartbeats[0].line);
+        STR_ARG(path), config->alertmanager->heartbeats[0].line);
 }
 
 /* Returns true if send_resolved_when_muted is set on an integration or a receiver that sends no
@@ -287,23 +288,23 @@ static bool has_unused_message_style(const struct config_receiver *receiver)
 
 void compiled_config_log_warnings(const struct compiled_config *compiled)
 {
-    for (size_t i = 0; i < compiled->config->receivers_count; i++)
-        if (has_unused_message_style(&compiled->config->receivers[i]))
+    for (size_t i = 0; i < compiled->config->alertmanager->receivers_count; i++)
+        if (has_unused_message_style(&compiled->config->alertmanager->receivers[i]))
             log_warn("message_style has no effect on the integrations of this receiver",
                      LOG_STR("component", STR("configuration")),
-                     LOG_STR("receiver", compiled->config->receivers[i].name));
+                     LOG_STR("receiver", compiled->config->alertmanager->receivers[i].name));
 
-    for (size_t i = 0; i < compiled->config->receivers_count; i++)
-        if (has_unused_mute_action(&compiled->config->receivers[i]))
+    for (size_t i = 0; i < compiled->config->alertmanager->receivers_count; i++)
+        if (has_unused_mute_action(&compiled->config->alertmanager->receivers[i]))
             log_warn("mute_action has no effect without send_resolved",
                      LOG_STR("component", STR("configuration")),
-                     LOG_STR("receiver", compiled->config->receivers[i].name));
+                     LOG_STR("receiver", compiled->config->alertmanager->receivers[i].name));
 
-    for (size_t i = 0; i < compiled->config->receivers_count; i++)
-        if (!compiled->config->receivers[i].used)
+    for (size_t i = 0; i < compiled->config->alertmanager->receivers_count; i++)
+        if (!compiled->config->alertmanager->receivers[i].used)
             log_info("Receiver is unused because no route names it",
                      LOG_STR("component", STR("configuration")),
-                     LOG_STR("receiver", compiled->config->receivers[i].name));
+                     LOG_STR("receiver", compiled->config->alertmanager->receivers[i].name));
 
     for (size_t i = 0; i < route_tree_count(compiled->routes); i++) {
         const struct route *route = route_tree_at(compiled->routes, i);

@@ -11,7 +11,7 @@
 
 #include "base/err.h"
 #include "base/fs.h"
-#include "config/config.h"
+#include "config/alertmanager/alertmanager_config.h"
 #include "dispatch/dispatch.h"
 #include "notify/pipeline/pipeline.h"
 #include "server/sender/protocol.h"

@@ -487,7 +487,7 @@ static void close_outputs(struct event_recorder *recorder)
 
 static void configure(struct event_recorder *recorder, const struct config *config)
 {
-    const struct event_recorder_config *section = config->event_recorder;
+    const struct event_recorder_config *section = config->alertmanager->event_recorder;
     close_outputs(recorder);
     if (!section)
         return;

@@ -14,7 +14,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/metric.h"
-#include "config/config.h"
+#include "config/alertmanager/alertmanager_config.h"
 #include "server/runtime/process.h"
 
 struct event_recorder;

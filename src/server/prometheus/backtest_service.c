@@ -5,7 +5,7 @@
 #include "base/lock.h"
 #include "base/mem.h"
 #include "base/metric_global.h"
-#include "config/extensions.h"
+#include "config/loader/extensions.h"
 #include "io/os/clock_io.h"
 #include "io/os/zones.h"
 #include "rules/backtest/backtest.h"
@@ -59,7 +59,7 @@ struct backtest_service {
 
 static bool parse_rules(const struct run *run, struct rule_file *file, struct err *err)
 {
-    const bool is_legacy = str_eq(run->config->global.prometheus.scrape.validation, STR("legacy"));
+    const bool is_legacy = str_eq(run->config->prometheus->global.scrape.validation, STR("legacy"));
     const struct rule_file_options options = { .names = is_legacy ? NAMES_LEGACY : NAMES_UTF8,
                                                .features = run->input.query.features };
     if (!rule_file_parse(file, run->rules, &options))
@@ -78,8 +78,8 @@ static struct config *load_routing(const struct run *run, struct err *err)
     struct config *config;
     if (!config_load(run->routing, &options, &config, /*notices=*/NULL, err))
         return NULL;
-    const bool has_route = config->route != NULL;
-    const bool names_files = config->prometheus.scrape_config_files.n > 0;
+    const bool has_route = config->alertmanager->route != NULL;
+    const bool names_files = config->prometheus->scrape_config_files.n > 0;
     config_release(config);
 
     options.fs = run->process->fs; /* For the time zones. */
@@ -236,11 +236,11 @@ static bool start_run(struct backtest_service *service, struct api_call *call,
     run->input = (struct backtest_input){
         .loaded = run->loaded,
         .retention_ms = run->process->options->alerting.data_retention_ns / RULE_NS_PER_MS,
-        .evaluation_interval_ms = run->config->global.prometheus.evaluation_interval_ms,
-        .query_offset_ms = run->config->global.prometheus.rule_query_offset_ms,
+        .evaluation_interval_ms = run->config->prometheus->global.evaluation_interval_ms,
+        .query_offset_ms = run->config->prometheus->global.rule_query_offset_ms,
         .resend_ms = run->process->options->rules.resend_delay_ms,
         .external_url = run->process->external_url,
-        .external_labels = run->config->global.prometheus.external,
+        .external_labels = run->config->external_labels,
         .seed = run->process->seed,
         .relabel = relabel_alerts,
         .relabel_arg = run,

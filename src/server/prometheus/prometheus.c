@@ -147,7 +147,7 @@ struct settings {
 static struct settings settings_of(const struct prometheus *prom, const struct config *config)
 {
     const struct options *flags = prom->process->options;
-    const struct storage_config *storage = &config->prometheus.storage;
+    const struct storage_config *storage = &config->prometheus->storage;
     const struct tsdb_retention_config *retention = storage->tsdb ? storage->tsdb->retention : NULL;
     struct settings settings = { .out_of_order_ms = storage->tsdb
                                                         ? storage->tsdb->out_of_order_time_window_ms
@@ -424,7 +424,7 @@ static bool prepare_config(void *arg, const struct config *config, void **prepar
 {
     struct prometheus *prom = arg;
     struct fs_file *query_log;
-    bool ok = query_log_open(prom->queries.log, config->global.prometheus.query_log_file,
+    bool ok = query_log_open(prom->queries.log, config->prometheus->global.query_log_file,
                              &query_log, err);
     *prepared = query_log;
     return ok;
@@ -451,9 +451,9 @@ static void commit_config(void *arg, void *prepared, struct reload_commit *commi
                      settings.retention_bytes, settings.exemplars_max);
     publish_retention(prom, &settings);
     atomic_store(&prom->api.query.interval_ms,
-                 commit->config->global.prometheus.evaluation_interval_ms);
+                 commit->config->prometheus->global.evaluation_interval_ms);
     query_log_set_file(prom->queries.log, prepared);
-    apply_log_level(prom->process->options, &commit->config->prometheus.runtime);
+    apply_log_level(prom->process->options, &commit->config->prometheus->runtime);
     reload_committed(commit);
 }
 
@@ -561,7 +561,7 @@ static bool start_queries(struct prometheus *prom, struct err *err)
     prom->api.query.timeout_ms = flags->query.timeout_ms;
     prom->api.query.samples_max = (size_t)max_i64(flags->query.max_samples, 0);
     atomic_store(&prom->api.query.interval_ms,
-                 prom->options.config->global.prometheus.evaluation_interval_ms);
+                 prom->options.config->prometheus->global.evaluation_interval_ms);
 
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     prom->watchdog = query_watchdog_new();

@@ -10,7 +10,7 @@
 #include "base/err.h"
 #include "base/fs.h"
 #include "base/metric.h"
-#include "config/config.h"
+#include "config/prometheus/prometheus_config.h"
 #include "server/child/policy.h"
 #include "server/runtime/features.h"
 #include "server/runtime/options.h"

@@ -3,14 +3,14 @@
 #include "server/prometheus/remote_storage.h"
 
 #include "base/version.h"
-#include "config/config.h"
+#include "config/prometheus/prometheus_config.h"
 #include "io/net/tls.h"
 #include "io/os/fs_posix.h"
 
 bool remote_storage_check(const struct config *config, struct err *err)
 {
-    for (size_t i = 0; i < config->prometheus.remote_read_count; i++)
-        if (!tls_check_client_config(&config->prometheus.remote_read[i].http, fs_posix(), err))
+    for (size_t i = 0; i < config->prometheus->remote_read_count; i++)
+        if (!tls_check_client_config(&config->prometheus->remote_read[i].http, fs_posix(), err))
             return err_wrap(err, "remote_read[%zu]", i);
     return true;
 }
@@ -19,8 +19,8 @@ static void commit_config(void *arg, void *prepared, struct reload_commit *commi
 {
     const struct config *config = commit->config;
     (void)prepared;
-    remote_reader_apply(arg, config->prometheus.remote_read, config->prometheus.remote_read_count,
-                        config->global.prometheus.external, discard_const(config));
+    remote_reader_apply(arg, config->prometheus->remote_read, config->prometheus->remote_read_count,
+                        config->external_labels, discard_const(config));
     reload_committed(commit);
 }
 

@@ -194,15 +194,15 @@ static void record_start(struct sample_copy *copy, const struct config *config)
 
     /* Each target is scraped within one interval after its discovery. */
     int64_t interval_ms = 0;
-    for (size_t i = 0; i < config->prometheus.jobs_count; i++) {
-        const int64_t job_ms = config->prometheus.jobs[i]->settings.interval_ms;
+    for (size_t i = 0; i < config->prometheus->jobs_count; i++) {
+        const int64_t job_ms = config->prometheus->jobs[i]->settings.interval_ms;
         interval_ms = max_i64(interval_ms, job_ms);
         if (i == 0 || job_ms < copy->shortest_interval_ms)
             copy->shortest_interval_ms = job_ms;
     }
     const int64_t first_scrapes_ms =
         interval_ms ? process->options->scrape.discovery_reload_interval_ms + interval_ms : 0;
-    interval_ms = max_i64(interval_ms, config->global.prometheus.evaluation_interval_ms);
+    interval_ms = max_i64(interval_ms, config->prometheus->global.evaluation_interval_ms);
     copy->context_ms = max_i64(2 * interval_ms, CONTEXT_MS_MIN);
 
     const struct copy_start start = {
@@ -216,7 +216,7 @@ static void record_start(struct sample_copy *copy, const struct config *config)
         .old_window_ms = tsdb_block_range_ms(copy->options.db, OLD_WINDOW_COMPACTIONS),
         .is_without_alerting = !process->alerting,
         .resend_ms = process->options->rules.resend_delay_ms,
-        .evaluation_interval_ms = config->global.prometheus.evaluation_interval_ms,
+        .evaluation_interval_ms = config->prometheus->global.evaluation_interval_ms,
     };
     copy_plan_init(&copy->plan, &start, buf_view(&copy->saved));
     if (!save_periods(copy, &err))

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/version.h"
+#include "config/prometheus/prometheus_config.h"
 #include "discovery/discovery.h"
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
@@ -60,10 +61,10 @@ static struct failure_log *find_log(struct failure_logs logs, struct str path)
 static bool open_logs(struct fs *fs, const struct config *config, struct failure_logs *out,
                       struct err *err)
 {
-    struct failure_logs logs = { .v = mem_alloc_array(config->prometheus.jobs_count,
+    struct failure_logs logs = { .v = mem_alloc_array(config->prometheus->jobs_count,
                                                       sizeof *logs.v) };
-    for (size_t i = 0; i < config->prometheus.jobs_count; i++) {
-        struct str path = config->prometheus.jobs[i]->failure_log_file;
+    for (size_t i = 0; i < config->prometheus->jobs_count; i++) {
+        struct str path = config->prometheus->jobs[i]->failure_log_file;
         struct fs_file *file;
         if (path.n == 0 || find_log(logs, path))
             continue;
@@ -134,7 +135,7 @@ static void apply_change(void *arg)
     struct change *change = arg;
     struct scrape_manager *manager = change->manager;
     const struct config *config = change->commit->config;
-    const struct prometheus_config *prometheus = &config->prometheus;
+    const struct prometheus_config *prometheus = config->prometheus;
     void *owner = discard_const(config);
     struct scrape_job **jobs = mem_alloc_array(prometheus->jobs_count, sizeof(struct scrape_job *));
     struct discovery_consumer *consumers =
@@ -167,8 +168,8 @@ static void apply_change(void *arg)
 
 bool scrape_manager_check(const struct config *config, struct err *err)
 {
-    for (size_t i = 0; i < config->prometheus.jobs_count; i++) {
-        const struct scrape_config *job = config->prometheus.jobs[i];
+    for (size_t i = 0; i < config->prometheus->jobs_count; i++) {
+        const struct scrape_config *job = config->prometheus->jobs[i];
         if (!http_client_config_check_build(&job->http, err))
             return err_wrap(err, "scrape config \"%.*s\"", STR_ARG(job->job_name));
     }

@@ -53,7 +53,7 @@ static bool external_labels(void *reload, struct arena *a, struct labels *out)
 
 static bool check_labels(const struct config *config, struct err *err)
 {
-    return config->global.prometheus.external.n > 0 ||
+    return config->external_labels.n > 0 ||
            err_set(err, ERR_INVALID,
                    "global.external_labels: at least one label is required to identify this "
                    "server's blocks in the bucket");

@@ -2,7 +2,7 @@
  * source: local storage, with the external labels of the active configuration. */
 #include "server/prometheus/store_api.h"
 
-#include "api/web/web_access.h"
+#include "api/access/web_access.h"
 #include "base/log.h"
 #include "base/minmax.h"
 #include "io/grpc/grpc_server.h"

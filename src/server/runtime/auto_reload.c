@@ -66,20 +66,20 @@ static void checksum_config_files(struct auto_reload *watcher, struct buf *check
     for (size_t i = 0; i < files->n; i++)
         add_file(watcher, files->v[i], checksums);
     if (watcher->prometheus)
-        add_globs(watcher, watcher->prometheus->prometheus.scrape_config_files, checksums);
+        add_globs(watcher, watcher->prometheus->job_patterns, checksums);
 }
 
 static void checksum_templates(struct auto_reload *watcher, struct buf *checksums)
 {
     buf_reset(checksums);
-    add_globs(watcher, watcher->alertmanager->templates, checksums);
+    add_globs(watcher, watcher->alertmanager->template_patterns, checksums);
 }
 
 static void checksum_rules(struct auto_reload *watcher, struct buf *checksums)
 {
     buf_reset(checksums);
     if (watcher->prometheus)
-        add_globs(watcher, watcher->prometheus->prometheus.rule_files, checksums);
+        add_globs(watcher, watcher->prometheus->rule_patterns, checksums);
 }
 
 static void check_for_changes(void *arg)

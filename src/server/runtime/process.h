@@ -6,8 +6,8 @@
 #ifndef TOCSIN_SERVER_RUNTIME_PROCESS_H
 #define TOCSIN_SERVER_RUNTIME_PROCESS_H
 
+#include "api/access/web_access.h"
 #include "api/backend.h"
-#include "api/web/web_access.h"
 #include "base/fs.h"
 #include "config/load_status.h"
 #include "io/os/mailbox.h"

@@ -337,7 +337,7 @@ const struct config *reload_config(struct reload *reload)
 bool reload_external_labels(struct reload *reload, struct arena *a, struct labels *out)
 {
     const struct config *config = reload_config(reload);
-    *out = config ? labels_copy(a, config->global.prometheus.external) : (struct labels){ 0 };
+    *out = config ? labels_copy(a, config->external_labels) : (struct labels){ 0 };
     config_release(config);
     return config != NULL;
 }

@@ -2,7 +2,6 @@
 #include "server/runtime/secret_files.h"
 
 #include "base/buf.h"
-#include "config/secret_paths.h"
 
 #include <errno.h>
 #include <sys/stat.h>
@@ -36,5 +35,5 @@ void secret_files_check(const struct config *config,
                         void (*report)(void *arg, struct str field, const struct err *err),
                         void *arg)
 {
-    config_secret_paths_visit(config, check_readable, &(struct check){ config, report, arg });
+    config->visit_secret_paths(config, check_readable, &(struct check){ config, report, arg });
 }

@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/version.h"
+#include "config/prometheus/prometheus_config.h"
 #include "io/net/tls.h"
 #include "io/os/fs_posix.h"
 #include "io/os/loop_thread.h"
@@ -123,12 +124,12 @@ size_t alert_delivery_relabel(const struct str_list *replica_labels, const struc
                               struct arena *a, const struct alert_spec *alerts, size_t n,
                               struct alert_spec *relabeled)
 {
-    const struct alerting_config *alerting = &config->prometheus.alerting;
+    const struct alerting_config *alerting = &config->prometheus->alerting;
     size_t kept = 0;
     for (size_t i = 0; i < n; i++) {
         struct alert_spec *out = &relabeled[kept];
         if (!notifier_relabel(alerting->alert_relabel, alerting->alert_relabel_count,
-                              config->global.prometheus.external, a, &alerts[i], 1, out))
+                              config->external_labels, a, &alerts[i], 1, out))
             continue;
         out->labels = drop_replica_labels(a, out->labels, alerts[i].labels, replica_labels);
         out->starts_at = truncate_to_ms(out->starts_at);
@@ -184,7 +185,7 @@ static void route_batch(struct alert_delivery *delivery, uint64_t group,
     if (!config)
         return;
 
-    const struct alerting_config *alerting = &config->prometheus.alerting;
+    const struct alerting_config *alerting = &config->prometheus->alerting;
     if (group == 0 && alerting->alertmanagers_count == 0) {
         config_release(config);
         return;
@@ -339,7 +340,7 @@ static void common_labels_add_rule(void *arg, const struct rule_view *rule)
                           (struct labels){ 0 }, arena, &relabeled, 1, &routed))
         return;
 
-    const struct labels external = common->config->global.prometheus.external;
+    const struct labels external = common->config->external_labels;
     for (size_t i = 0; i < external.n; i++) {
         const struct str value = labels_get(routed.labels, external.v[i].name);
         if (common->alerts_count == 0)
@@ -354,10 +355,10 @@ static void common_labels_add_rule(void *arg, const struct rule_view *rule)
 static uint64_t hash_common_labels(const struct alert_delivery_options *options,
                                    const struct config *config, const struct rule_list *groups)
 {
-    const size_t count = config->global.prometheus.external.n;
+    const size_t count = config->external_labels.n;
     struct common_labels common = { .replica_labels = &options->replica_labels,
                                     .config = config,
-                                    .self = find_self(options, &config->prometheus.alerting) };
+                                    .self = find_self(options, &config->prometheus->alerting) };
     arena_init(&common.arena, ARENA_NO_LIMIT);
     common.external = arena_alloc_array(&common.arena, count, sizeof *common.external);
 
@@ -422,7 +423,7 @@ void alert_delivery_targets(void *alert_delivery, struct arena *a, struct notifi
 
 bool alert_delivery_check(const struct config *config, struct err *err)
 {
-    const struct alerting_config *alerting = &config->prometheus.alerting;
+    const struct alerting_config *alerting = &config->prometheus->alerting;
     for (size_t i = 0; i < alerting->alertmanagers_count; i++)
         if (!tls_check_client_config(&alerting->alertmanagers[i].http, fs_posix(), err))
             return err_wrap(err, "alerting.alertmanagers[%zu]", i);
@@ -446,10 +447,10 @@ static void apply_config(void *arg)
     struct alert_delivery *delivery = arg;
     const struct config *config = config_retain(delivery->commit->config);
     const struct alertmanager_config *self =
-        find_self(&delivery->options, &config->prometheus.alerting);
+        find_self(&delivery->options, &config->prometheus->alerting);
     if (delivery->options.alerting && !self)
-        warn_of_unapplied_relabeling(&config->prometheus.alerting);
-    notifier_io_apply(delivery->io, &config->prometheus.alerting, discard_const(config));
+        warn_of_unapplied_relabeling(&config->prometheus->alerting);
+    notifier_io_apply(delivery->io, &config->prometheus->alerting, discard_const(config));
 
     mutex_lock(&delivery->lock);
     const struct config *before = delivery->config;

@@ -264,7 +264,7 @@ static bool set_group(struct api_rules *rules, const struct api_v1_ruler_request
 {
     const struct config *config = reload_config(rules->options.reload);
     const bool legacy =
-        config && str_eq(config->global.prometheus.scrape.validation, STR("legacy"));
+        config && str_eq(config->prometheus->global.scrape.validation, STR("legacy"));
     const struct rule_file_options options = { .names = legacy ? NAMES_LEGACY : NAMES_UTF8,
                                                .features = rules->options.features,
                                                .is_group = true };

@@ -6,6 +6,7 @@
 #include "base/lock.h"
 #include "base/mem.h"
 #include "base/version.h"
+#include "config/prometheus/prometheus_config.h"
 #include "io/os/loop_thread.h"
 #include "remote/sender_io.h"
 
@@ -91,16 +92,16 @@ static void apply_config(void *arg)
 {
     struct remote_write_service *service = arg;
     const struct config *config = service->commit->config;
-    remote_sender_apply(service->sender, config->prometheus.remote_write,
-                        config->prometheus.remote_write_count, config->global.prometheus.external,
+    remote_sender_apply(service->sender, config->prometheus->remote_write,
+                        config->prometheus->remote_write_count, config->external_labels,
                         discard_const(config));
     reload_committed(service->commit);
 }
 
 static bool check_config(const struct config *config, struct err *err)
 {
-    return remote_sender_check(config->prometheus.remote_write,
-                               config->prometheus.remote_write_count, err);
+    return remote_sender_check(config->prometheus->remote_write,
+                               config->prometheus->remote_write_count, err);
 }
 
 static void commit_config(void *arg, void *prepared, struct reload_commit *commit)

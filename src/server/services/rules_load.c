@@ -31,7 +31,7 @@ static void report_error(struct rules_loaded *loaded, struct str file, struct st
 static bool load_text(struct rules_loaded *loaded, struct str path, struct str text, bool is_group,
                       const struct rules_load_options *options)
 {
-    const struct prometheus_global_config *global = &loaded->config->global.prometheus;
+    const struct prometheus_global_config *global = &loaded->config->prometheus->global;
     const struct rule_file_options file_options = {
         .names = str_eq(global->scrape.validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8,
         .features = options->features,
@@ -102,8 +102,8 @@ struct rules_loaded *rules_load(const struct config *config,
     struct map seen = { 0 };
     bool ok = true;
     loaded->config = config_retain(config);
-    for (size_t i = 0; ok && i < config->prometheus.rule_files.n; i++) {
-        const struct str pattern = config->prometheus.rule_files.v[i];
+    for (size_t i = 0; ok && i < config->prometheus->rule_files.n; i++) {
+        const struct str pattern = config->prometheus->rule_files.v[i];
         const size_t bytes_before = files.n;
         ok = glob_list(options->fs, pattern, &files, err);
         if (ok && files.n == bytes_before && !glob_has_wildcard(pattern)) {

@@ -3,7 +3,7 @@
 #ifndef TOCSIN_SERVER_SERVICES_RULES_LOAD_H
 #define TOCSIN_SERVER_SERVICES_RULES_LOAD_H
 
-#include "config/config.h"
+#include "config/prometheus/prometheus_config.h"
 #include "rules/manager.h"
 #include "server/services/api_rules.h"
 

@@ -300,7 +300,7 @@ static void evaluation_done(void *arg);
 /* Returns the environment for the active configuration. Each worker adds `arg` and a stop flag. */
 static struct rule_env env_of(const struct rules_thread *rules)
 {
-    const struct prometheus_global_config *global = &rules->config->global.prometheus;
+    const struct prometheus_global_config *global = &rules->config->prometheus->global;
     return (struct rule_env){
         .storage = rules->options.storage,
         .local_storage = rules->options.local_storage,
@@ -312,7 +312,7 @@ static struct rule_env env_of(const struct rules_thread *rules)
         .path_prefix = rules->path_prefix,
         .graph_before = rules->options.graph_before,
         .graph_after = rules->options.graph_after,
-        .external_labels = global->external,
+        .external_labels = rules->config->external_labels,
         .query_offset_ms = global->rule_query_offset_ms,
         .resend_ms = rules->options.resend_ms,
         .outage_tolerance_ms = rules->options.outage_tolerance_ms,

@@ -2,7 +2,7 @@
  */
 #include "server/services/store_server.h"
 
-#include "api/web/web_access.h"
+#include "api/access/web_access.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/metric_global.h"

@@ -27,7 +27,7 @@ static struct route_tree *compile_with(const char *yaml, struct route_env enviro
     if (!config)
         fail_msg("%s", err->text);
     route_tree_release(replica.routes);
-    replica.routes = route_tree_new(config->route, &environment, err);
+    replica.routes = route_tree_new(config->alertmanager->route, &environment, err);
     config_release(config);
     return replica.routes;
 }
@@ -684,12 +684,13 @@ static void heartbeat_is_found_by_name_and_has_the_labels_of_its_alert(void **st
     struct config *config = parse_config(yaml, &(struct err){ 0 });
 
     assert_non_null(config);
-    const struct heartbeat_config *found =
-        heartbeat_config_find(config->heartbeats, config->heartbeats_count, STR("a-b_c.9"));
-    assert_ptr_equal(found, &config->heartbeats[1]);
+    const struct heartbeat_config *found = heartbeat_config_find(
+        config->alertmanager->heartbeats, config->alertmanager->heartbeats_count, STR("a-b_c.9"));
+    assert_ptr_equal(found, &config->alertmanager->heartbeats[1]);
     assert_int_equal(labels_fingerprint(found->alert_labels),
                      fingerprint_of("alertname=HeartbeatMissed,env=prod,heartbeat=a-b_c.9"));
-    assert_null(heartbeat_config_find(config->heartbeats, config->heartbeats_count, STR("other")));
+    assert_null(heartbeat_config_find(config->alertmanager->heartbeats,
+                                      config->alertmanager->heartbeats_count, STR("other")));
     config_release(config);
 }
 

@@ -57,7 +57,7 @@ static void release_config(void *config)
 
 static const struct scrape_config *job(void)
 {
-    return w.config->prometheus.jobs[0];
+    return w.config->prometheus->jobs[0];
 }
 
 /* ---- targets ---- */
@@ -68,14 +68,14 @@ static void configure(void)
 {
     struct scrape_job *jobs[4];
     given_config(&w.config);
-    for (size_t i = 0; i < w.config->prometheus.jobs_count; i++) {
-        jobs[i] = scrape_job_new(w.config->prometheus.jobs[i],
+    for (size_t i = 0; i < w.config->prometheus->jobs_count; i++) {
+        jobs[i] = scrape_job_new(w.config->prometheus->jobs[i],
                                  discard_const(config_retain(w.config)), release_config);
         scrape_job_release(scrape_job_retain(jobs[i]));
         if (scenario_has("accept"))
             scenario_print("%.*s", STR_ARG(jobs[i]->accept));
     }
-    scrape_pools_apply(w.pools, jobs, w.config->prometheus.jobs_count);
+    scrape_pools_apply(w.pools, jobs, w.config->prometheus->jobs_count);
 }
 
 /* discover LABELS.. [--group=LABELS] [--all] [--quiet] updates the targets of the first job. A bare

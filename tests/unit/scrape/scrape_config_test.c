@@ -1,7 +1,7 @@
 /* Tests the inheritance and validation of scrape job settings. */
 #include "scrape/scrape_config.h"
 
-#include "config/config.h"
+#include "config/loader/loader.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -54,7 +54,7 @@ static void expect(const char *const (*cases)[3], size_t n)
                    cases[i][1]);
         if (config_load(buf_view(&text), &(struct config_options){ .path = STR("/etc/tocsin.yml") },
                         &c, NULL, &err)) {
-            show_job(&got, c->prometheus.jobs[0]);
+            show_job(&got, c->prometheus->jobs[0]);
             config_release(c);
         } else {
             buf_printf(&got, "%s", err.text);

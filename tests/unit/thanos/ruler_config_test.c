@@ -1,7 +1,7 @@
 /* Builds the configuration of a ruler from its flags and YAML inputs. */
 #include "thanos/ruler_config.h"
 
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "lib/assert_values.h"
 #include "rules/notifier/notifier.h"
 
@@ -48,12 +48,11 @@ static void teardown(struct fixture *f)
 /* Returns the labels of an alert after the global relabeling rules. */
 static struct labels relabel_alert(struct fixture *f, struct label *label, size_t n)
 {
-    const struct alerting_config *config = &f->config->prometheus.alerting;
+    const struct alerting_config *config = &f->config->prometheus->alerting;
     const struct alert_spec alert = { .labels = labels_normalize(label, n) };
     struct alert_spec out = { 0 };
     assert_int_equal(notifier_relabel(config->alert_relabel, config->alert_relabel_count,
-                                      f->config->global.prometheus.external, &f->arena, &alert, 1,
-                                      &out),
+                                      f->config->external_labels, &f->arena, &alert, 1, &out),
                      1);
     return out.labels;
 }
@@ -70,8 +69,8 @@ static void ruler_labels_are_applied_to_alerts(void **state)
 
     f.ruler.dropped = list(&f.arena, "replica", "a.b");
     load(&f);
-    assert_int_equal(f.config->global.prometheus.evaluation_interval_ms, 90000);
-    assert_true(labels_eq(f.config->global.prometheus.external, f.ruler.labels));
+    assert_int_equal(f.config->prometheus->global.evaluation_interval_ms, 90000);
+    assert_true(labels_eq(f.config->external_labels, f.ruler.labels));
 
     struct label own[] = { { STR("alertname"), STR("A") },
                            { STR("replica"), STR("y") },
@@ -114,8 +113,8 @@ static void alertmanager_url_flags_are_parsed(void **state)
     f.ruler.alertmanager_urls = (struct str_list){ urls, ARRAY_LEN(urls) };
     f.ruler.send_timeout_ms = 10000;
     load(&f);
-    const struct alertmanager_config *c = f.config->prometheus.alerting.alertmanagers;
-    assert_int_equal(f.config->prometheus.alerting.alertmanagers_count, 3);
+    const struct alertmanager_config *c = f.config->prometheus->alerting.alertmanagers;
+    assert_int_equal(f.config->prometheus->alerting.alertmanagers_count, 3);
     assert_str(c[0].path_prefix, "/prefix");
     assert_true(c[0].timeout_ms == 10000);
     assert_str(c[0].http.basic_auth->password, "pw");
@@ -143,7 +142,7 @@ static void alertmanagers_config_file_is_parsed(void **state)
             "  static_configs: ['am:9093', 'dns+b:1']\n  file_sd_configs: [{files: ['*.json'], "
             "refresh_interval: 1m}]\n  scheme: https\n  timeout: 3s\n");
     load(&f);
-    const struct alertmanager_config *config = f.config->prometheus.alerting.alertmanagers;
+    const struct alertmanager_config *config = f.config->prometheus->alerting.alertmanagers;
     assert_true(config->timeout_ms == 3000);
     assert_true(config->http.tls_config.insecure_skip_verify);
     assert_str(config->http.authorization->credentials, "secret");

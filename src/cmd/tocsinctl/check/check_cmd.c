@@ -12,10 +12,11 @@
 #include "cmd/tocsinctl/silence/silence_file_int.h"
 #include "cmd/tocsinctl/test/route_tests_int.h"
 #include "cmd/tocsinctl/test/rule_test_int.h"
-#include "config/check.h"
-#include "config/extensions.h"
-#include "config/lint.h"
-#include "config/secret_paths.h"
+#include "config/alertmanager/lint.h"
+#include "config/loader/attribution.h"
+#include "config/loader/check.h"
+#include "config/loader/extensions.h"
+#include "config/loader/secret_paths.h"
 #include "io/http/web_config.h"
 #include "io/net/web_tls.h"
 #include "io/os/env.h"
@@ -410,7 +411,7 @@ static bool extend(struct check *check, struct config *config, struct str path)
 static void run_route_tests(struct check *check, const struct config *config, struct str path)
 {
     struct ctl *ctl = check->ctl;
-    for (size_t i = 0; config->route && i < check->named_count; i++) {
+    for (size_t i = 0; config->alertmanager->route && i < check->named_count; i++) {
         struct file *file = &check->files[i];
         if (file->kind != FILE_ROUTE_TESTS || !applies_to(check, file, path))
             continue;
@@ -418,7 +419,7 @@ static void run_route_tests(struct check *check, const struct config *config, st
         struct err err = { 0 };
         struct route_env env = { 0 };
         env.windows = config_windows(config, ctl->arena, &env.windows_count);
-        struct route_tree *tree = route_tree_new(config->route, &env, &err);
+        struct route_tree *tree = route_tree_new(config->alertmanager->route, &env, &err);
         if (tree) {
             struct routing routing;
             routing_init(&routing, ctl->arena, config, tree);

@@ -7,7 +7,7 @@
 #include "cmd/tocsinctl/check/check_int.h"
 
 #include "base/spelling.h"
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "io/http/web_config.h"
 
 #define MISSPELLING_EDITS_MAX 2

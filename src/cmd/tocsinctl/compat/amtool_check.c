@@ -51,9 +51,10 @@ static bool check_file(struct ctl *ctl, const struct amtool_check_flags *flags, 
         buf_printf(&ctl->out,
                    "Found:\n - global config\n%s - %zu inhibit rules\n - %zu receivers\n - %zu "
                    "templates\n",
-                   config->route ? " - route\n" : "", config->inhibit_rules_count,
-                   config->receivers_count, config->templates.n);
-        ok = config->templates.n == 0 ||
+                   config->alertmanager->route ? " - route\n" : "",
+                   config->alertmanager->inhibit_rules_count, config->alertmanager->receivers_count,
+                   config->alertmanager->templates.n);
+        ok = config->alertmanager->templates.n == 0 ||
              print_result(ctl, ctl_parse_templates(config, &err), err.text);
     }
     if (config && flags->extensions_file.n) {

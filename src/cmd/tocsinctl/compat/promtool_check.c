@@ -6,8 +6,8 @@
 #include "base/glob.h"
 #include "cmd/tocsinctl/check/check_int.h"
 #include "cmd/tocsinctl/config/config_int.h"
-#include "config/config.h"
-#include "config/listed_targets.h"
+#include "config/loader/loader.h"
+#include "config/prometheus/listed_targets.h"
 #include "io/os/fs_posix.h"
 #include "model/duration.h"
 
@@ -180,7 +180,7 @@ static struct config_report inspect_config(struct ctl *ctl, const struct check_c
     if (!config)
         return report;
 
-    const struct prometheus_config *prometheus = &config->prometheus;
+    const struct prometheus_config *prometheus = config->prometheus;
     const bool is_valid = check_parts(ctl, flags, prometheus, &report.rule_files, &report.error) &&
                           (flags->syntax_only || ctl_parse_templates(config, &report.error));
     if (is_valid && lookback_ms > 0) {

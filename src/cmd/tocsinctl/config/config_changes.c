@@ -212,7 +212,7 @@ bool config_changes_find(struct ctl *ctl, const struct config *proposed,
     if (str_starts(proposed->dump, STR(CONFIG_PLACEHOLDERS_COMMENT)))
         add_omission(arena, changes,
                      STR("the hidden values and defaults of environment variables"));
-    if (proposed->prometheus.present)
+    if (proposed->has_prometheus)
         add_omission(arena, changes,
                      STR("the Prometheus sections and rule files (use tocsinctl backtest)"));
     changes->omissions_count =

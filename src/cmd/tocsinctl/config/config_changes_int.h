@@ -3,7 +3,7 @@
 #define TOCSIN_CMD_TOCSINCTL_CONFIG_CHANGES_INT_H
 
 #include "cmd/tocsinctl/ctl.h"
-#include "config/outline.h"
+#include "config/alertmanager/outline.h"
 
 enum { RUNNING, PROPOSED, SIDES };
 

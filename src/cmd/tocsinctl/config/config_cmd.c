@@ -4,8 +4,8 @@
 #include "cmd/tocsinctl/config/config_int.h"
 #include "cmd/tocsinctl/test/route_tests_int.h"
 
-#include "config/extensions.h"
-#include "config/template_files.h"
+#include "config/alertmanager/template_files.h"
+#include "config/loader/extensions.h"
 #include "dispatch/route.h"
 #include "dispatch/route_print.h"
 #include "io/os/env.h"
@@ -50,8 +50,8 @@ bool ctl_parse_templates(const struct config *config, struct err *err)
 {
     struct template_set *set = default_templates_new();
     bool ok = true;
-    for (size_t i = 0; ok && i < config->templates.n; i++)
-        ok = template_files_parse(set, fs_posix(), config->templates.v[i], err);
+    for (size_t i = 0; ok && i < config->alertmanager->templates.n; i++)
+        ok = template_files_parse(set, fs_posix(), config->alertmanager->templates.v[i], err);
     template_set_release(set);
     if (!ok)
         config_variables_hide_in_error(&config->variables, err);
@@ -70,7 +70,7 @@ void ctl_print_notices(const struct notices *notices, struct str path)
 
 void ctl_exclude_absent_component(struct config *config)
 {
-    if (!config->prometheus.present)
+    if (!config->has_prometheus)
         config->excluded = CONFIG_PROMETHEUS;
     else if (!config->has_alertmanager)
         config->excluded = CONFIG_ALERTMANAGER;
@@ -194,13 +194,13 @@ struct route_tree *ctl_routes_of(struct ctl *ctl, const struct config *config)
 {
     if (!config)
         return NULL;
-    if (!config->route) {
+    if (!config->alertmanager->route) {
         err_set(&ctl->err, ERR_INVALID, "no routes provided");
         return NULL;
     }
     struct route_env env = { 0 };
     env.windows = config_windows(config, ctl->arena, &env.windows_count);
-    return route_tree_new(config->route, &env, &ctl->err);
+    return route_tree_new(config->alertmanager->route, &env, &ctl->err);
 }
 
 /* A script gets amtool's output unless it asks for more. */

@@ -12,7 +12,7 @@
 
 #include "base/mem.h"
 #include "base/minmax.h"
-#include "config/extensions.h"
+#include "config/loader/extensions.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "model/duration.h"
@@ -267,7 +267,7 @@ static void warn_about_silences(struct ctl *ctl, const struct diff *diff)
 {
     struct shown_silence *silences;
     size_t count;
-    if (diff->changes.n == 0 || diff->dumps[RUNNING]->intervals_by_name.count == 0)
+    if (diff->changes.n == 0 || diff->dumps[RUNNING]->alertmanager->intervals_by_name.count == 0)
         return;
     if (!ctl_silences_get(ctl, &silences, &count)) {
         ctl_warn(ctl, arena_printf(ctl->arena, "recurring silences were not checked: %s",

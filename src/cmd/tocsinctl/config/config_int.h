@@ -4,7 +4,7 @@
 #define TOCSIN_CMD_TOCSINCTL_CONFIG_INT_H
 
 #include "cmd/tocsinctl/ctl.h"
-#include "config/config.h"
+#include "config/loader/loader.h"
 
 /* Loads the file options.path, with the matcher mode of the command and the local time zone and
  * environment. notices may be NULL. Returns NULL and sets err on failure. */

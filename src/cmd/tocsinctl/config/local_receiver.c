@@ -16,19 +16,20 @@
  * ctl->err if it does not exist. */
 static bool select_receiver(struct ctl *ctl, struct config *config, struct str name)
 {
-    if (!config->route)
+    if (!config->alertmanager->route)
         return err_set(&ctl->err, ERR_INVALID, "the configuration has no receivers");
 
-    struct str *names = arena_alloc_array(ctl->arena, config->receivers_count, sizeof *names);
-    for (size_t i = 0; i < config->receivers_count; i++) {
-        names[i] = config->receivers[i].name;
+    struct str *names =
+        arena_alloc_array(ctl->arena, config->alertmanager->receivers_count, sizeof *names);
+    for (size_t i = 0; i < config->alertmanager->receivers_count; i++) {
+        names[i] = config->alertmanager->receivers[i].name;
         if (str_eq(names[i], name)) {
-            config->receivers[i].used = true;
+            config->alertmanager->receivers[i].used = true;
             return true;
         }
     }
     return ctl_unknown_name(ctl, "receiver", name,
-                            (struct str_list){ names, config->receivers_count });
+                            (struct str_list){ names, config->alertmanager->receivers_count });
 }
 
 static struct compiled_config *compile_file(struct ctl *ctl, const struct config_file_flags *files,

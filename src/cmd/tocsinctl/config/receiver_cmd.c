@@ -89,8 +89,8 @@ static int run_receiver_list(struct ctl *ctl)
         struct json_writer writer;
         json_writer_init(&writer, &ctl->out);
         jw_array(&writer);
-        for (size_t i = 0; i < config->receivers_count; i++)
-            write_receiver(&writer, &config->receivers[i]);
+        for (size_t i = 0; i < config->alertmanager->receivers_count; i++)
+            write_receiver(&writer, &config->alertmanager->receivers[i]);
         jw_array_end(&writer);
         buf_byte(&ctl->out, '\n');
     } else {
@@ -98,8 +98,8 @@ static int run_receiver_list(struct ctl *ctl)
         ctl_table_init(&table, ctl->arena, ARRAY_LEN(headings));
         for (size_t i = 0; i < ARRAY_LEN(headings); i++)
             ctl_table_cell(&table, str_c(headings[i]));
-        for (size_t i = 0; i < config->receivers_count; i++)
-            add_receiver_row(&table, &config->receivers[i]);
+        for (size_t i = 0; i < config->alertmanager->receivers_count; i++)
+            add_receiver_row(&table, &config->alertmanager->receivers[i]);
         ctl_table_print(ctl, &table);
     }
     config_release(config);

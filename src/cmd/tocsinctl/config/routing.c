@@ -23,7 +23,7 @@ void routing_init(struct routing *routing, struct arena *arena, const struct con
     *routing = (struct routing){ .config = config, .tree = tree };
     routing->routes = arena_alloc_array(arena, count, sizeof *routing->routes);
     routing->matched = arena_alloc_array(arena, count, sizeof *routing->matched);
-    add_routes(routing, /*index=*/0, config->route, config->route);
+    add_routes(routing, /*index=*/0, config->alertmanager->route, config->alertmanager->route);
 }
 
 void routing_match(struct routing *routing, struct labels labels)
@@ -129,14 +129,15 @@ const bool *routing_find_inhibited(const struct routing *routing, struct arena *
 {
     const struct config *config = routing->config;
     struct inhibit_rule *rules =
-        arena_alloc_array(arena, config->inhibit_rules_count, sizeof *rules);
-    for (size_t i = 0; i < config->inhibit_rules_count; i++)
-        rules[i] = inhibit_rule_of(&config->inhibit_rules[i]);
+        arena_alloc_array(arena, config->alertmanager->inhibit_rules_count, sizeof *rules);
+    for (size_t i = 0; i < config->alertmanager->inhibit_rules_count; i++)
+        rules[i] = inhibit_rule_of(&config->alertmanager->inhibit_rules[i]);
 
     /* The alerts fire at an arbitrary time in a private store, for the server's inhibitor. */
     const struct wire_time now = { 1000000000, 0 };
     struct alert_store *store = alert_store_new(&(struct alert_store_options){ 0 });
-    struct inhibitor *inhibitor = inhibitor_new(rules, config->inhibit_rules_count, store);
+    struct inhibitor *inhibitor =
+        inhibitor_new(rules, config->alertmanager->inhibit_rules_count, store);
     for (size_t i = 0; i < count; i++) {
         const struct alert_spec spec = { .labels = alerts[i],
                                          .starts_at = now,

@@ -3,7 +3,7 @@
 #ifndef TOCSIN_CMD_TOCSINCTL_ROUTING_INT_H
 #define TOCSIN_CMD_TOCSINCTL_ROUTING_INT_H
 
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "dispatch/route.h"
 
 /* A route with the settings that a tree lacks if it was compiled without receivers. */

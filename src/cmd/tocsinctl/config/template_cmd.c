@@ -2,7 +2,7 @@
  * template files loaded, on sample data or on data from a JSON file. */
 #include "cmd/tocsinctl/commands_int.h"
 
-#include "config/template_files.h"
+#include "config/alertmanager/template_files.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"

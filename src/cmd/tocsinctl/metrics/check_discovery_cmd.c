@@ -4,7 +4,7 @@
 
 #include "base/version.h"
 #include "cmd/tocsinctl/config/config_int.h"
-#include "config/config.h"
+#include "config/loader/loader.h"
 #include "discovery/discovery.h"
 #include "io/os/fs_posix.h"
 #include "io/os/loop.h"
@@ -152,7 +152,7 @@ static int run_check_discovery(struct ctl *ctl)
         return 1;
     }
 
-    const struct prometheus_config *prometheus = &config->prometheus;
+    const struct prometheus_config *prometheus = config->prometheus;
     const struct scrape_config *job = NULL;
     for (size_t i = 0; i < prometheus->jobs_count && !job; i++)
         job = str_eq(prometheus->jobs[i]->job_name, flags->job) ? prometheus->jobs[i] : NULL;

@@ -200,7 +200,7 @@ static void explain_unknown_interval(struct ctl *ctl, struct str name)
     struct config *config = ctl_load_running_config(ctl);
     ctl->err = rejection;
     if (config && !config_interval_find(config, name)) {
-        const struct map *intervals = &config->intervals_by_name;
+        const struct map *intervals = &config->alertmanager->intervals_by_name;
         struct str *names = arena_alloc_array(ctl->arena, intervals->count, sizeof *names);
         size_t count = 0, cursor = 0;
         while (map_next(intervals, &cursor))

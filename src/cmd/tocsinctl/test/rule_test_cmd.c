@@ -13,7 +13,7 @@
 #include "base/num.h"
 #include "base/regex/regex.h"
 #include "base/utf8.h"
-#include "config/check.h"
+#include "config/loader/check.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "model/duration.h"

@@ -3,6 +3,7 @@
  * fixture. <A> is the fingerprint of the alert whose label n is A. */
 #include "lib/scenario.h"
 
+#include "api/alertmanager/v2.h"
 #include "api/prometheus/v1.h"
 #include "base/mem.h"
 #include "base/num.h"
@@ -517,13 +518,34 @@ static void counters(void)
     metric_registry_free(registry);
 }
 
+static void ignore_finish(struct api_call *call)
+{
+    (void)call;
+}
+
+/* Answers the request of a call to the metrics process, which has the same parameters. */
+static void fetch_rule_state(void *arg, struct api_call *call, struct str target,
+                             void (*done)(void *call, struct str body))
+{
+    (void)arg;
+    (void)target;
+    struct http_response response = { 0 };
+    api_get_rule_state(&(struct api_call){ .req = call->req,
+                                           .res = &response,
+                                           .params = call->params,
+                                           .api = call->api,
+                                           .v1 = &fixture.v1,
+                                           .finish = ignore_finish });
+    done(call, arena_str_take(call->req->arena, &response.body));
+}
+
 /* METHOD PATH [--user=] [--pieces]: sends a request to the API and prints the response. */
 static void request(void)
 {
     struct visit visit;
     struct api_call call = visit_begin(&visit);
     call.api = &fixture.api;
-    call.v1 = fixture.rules ? &fixture.v1 : NULL;
+    fixture.api.fetch = fixture.rules ? fetch_rule_state : NULL;
     call.user = scenario_option("user");
     call.now = alert_fixture_at(&fixture.alerting, fixture.ahead_ms);
     api_v2_handle(&call, visit.req.path);

@@ -232,10 +232,10 @@ static void configure(void)
 {
     struct scrape_job *jobs[4];
     given_config(&fixture.config);
-    for (size_t i = 0; i < fixture.config->prometheus.jobs_count; i++)
-        jobs[i] = scrape_job_new(fixture.config->prometheus.jobs[i],
+    for (size_t i = 0; i < fixture.config->prometheus->jobs_count; i++)
+        jobs[i] = scrape_job_new(fixture.config->prometheus->jobs[i],
                                  discard_const(config_retain(fixture.config)), release_config);
-    scrape_pools_apply(fixture.v1.targets.pools, jobs, fixture.config->prometheus.jobs_count);
+    scrape_pools_apply(fixture.v1.targets.pools, jobs, fixture.config->prometheus->jobs_count);
 }
 
 /* discover JOB ADDRESS..: adds one target group per address. */

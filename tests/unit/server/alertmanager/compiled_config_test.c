@@ -8,6 +8,7 @@
 #include "server/alertmanager/compiled_config.h"
 
 #include "alert/budget.h"
+#include "config/loader/loader.h"
 #include "io/os/fs_posix.h"
 
 #include <stdlib.h>

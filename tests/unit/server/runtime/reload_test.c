@@ -3,6 +3,7 @@
 #include "server/runtime/reload.h"
 
 #include "base/mem.h"
+#include "config/loader/loader.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,0 +1,48 @@
+/* The state that lint.c shares with the checks in the other lint_*.c files. */
+#ifndef TOCSIN_CONFIG_ALERTMANAGER_LINTER_H
+#define TOCSIN_CONFIG_ALERTMANAGER_LINTER_H
+
+#include "config/alertmanager/lint.h"
+
+struct linter {
+    const struct config *config;
+    unsigned reviews; /* A set of enum config_review. It is 0 for config_lint(). */
+    const struct config_source *source;
+    struct fs *fs;
+    struct str (*environment)(const char *name);
+    struct buf field; /* The path from the root of the document to the current node. */
+    config_finding_fn *report;
+    void *arg;
+
+    /* Set if a pattern of `templates` matches no file. Its warning then lists the names of the
+     * undefined templates, which lint_templates() collects here. */
+    bool lacks_template_files;
+    struct buf undefined_templates;
+};
+
+/* Moves the linter to a top-level section, in the file that defines it. Returns the value of the
+ * section, or NULL if no file has one. */
+const struct yaml_node *lint_enter_section(struct linter *linter, const char *section);
+
+/* Returns an item of a list, or NULL if `list` is NULL or has no such item. */
+const struct yaml_node *lint_item(const struct yaml_node *list, size_t index);
+
+/* Reports a finding for the current field. fmt and its arguments give the message. */
+void lint_report_as(const struct linter *linter, enum finding_kind kind, uint32_t line,
+                    const char *remedy, const char *fmt, ...) PRINTF_LIKE(5, 6);
+
+/* Reports a warning that needs no name of its own, as FINDING_QUESTIONABLE_SETTING. */
+#define lint_report(linter, ...) lint_report_as(linter, FINDING_QUESTIONABLE_SETTING, __VA_ARGS__)
+
+/* Checks the environment for a mapping that `entry` describes. Returns whether the mappings inside
+ * it must be checked too. */
+bool lint_environment(const struct linter *linter, const struct bind *entry,
+                      const struct yaml_node *mapping);
+
+/* Checks the routes, the use of receivers and the inhibition rules. There must be a route. */
+void lint_routes(struct linter *linter);
+
+/* Checks the templates of the routes and of the receivers in use. There must be a route. */
+void lint_templates(struct linter *linter, const struct config_review_options *options);
+
+#endif

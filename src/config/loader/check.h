@@ -1,0 +1,48 @@
+/* Checks a loaded configuration together with the files that it refers to. `tocsinctl check` and
+ * the server's --config.check both call it, so they agree on every finding. Secret files and
+ * certificates are not read, because they rarely exist where a change is reviewed.
+ *
+ * The functions may be called on any thread. */
+#ifndef TOCSIN_CONFIG_LOADER_CHECK_H
+#define TOCSIN_CONFIG_LOADER_CHECK_H
+
+#include "config/finding.h"
+#include "config/loader/loader.h"
+
+enum config_reference { CONFIG_REFERENCE_RULES, CONFIG_REFERENCE_TEMPLATES };
+
+struct config_check_options {
+    struct fs *fs;
+    unsigned promql_features; /* A set of enum promql_features. */
+    int64_t lookback_ms;      /* Scrape intervals must be shorter. 0 disables that check. */
+    bool rollback;            /* Also report what Alertmanager would reject or fail to render. */
+
+    /* Looks up a time zone for a template, and must ignore `arg`. May be NULL. */
+    struct zone *(*zone)(void *arg, struct str name);
+
+    struct str (*environment)(const char *name); /* If NULL, the environment is not checked. */
+
+    config_finding_fn *report;
+
+    /* Receives each rule file and template file that the configuration refers to. May be NULL. */
+    void (*visit)(void *arg, enum config_reference kind, struct str path);
+    void *arg; /* For `report` and `visit`. */
+};
+
+/* Reports the findings of the configuration, and of its template files, rule files and targets. */
+void config_check_files(const struct config *config, const struct config_check_options *options);
+
+/* Reports the relabeling rules that keep or drop series by a value of `le` or `quantile` in the
+ * spelling of Prometheus 2. config_check_files() includes these findings. */
+void config_check_relabeling(const struct config *config, config_finding_fn *report, void *arg);
+
+/* Reports the findings of a rule file whose text the caller has read, with the default settings of
+ * `global`. */
+void config_check_rule_file(struct str path, struct str text,
+                            const struct config_check_options *options);
+
+/* Like config_check_rule_file(), for the `spec` of a PrometheusRule resource in that file. */
+void config_check_rule_resource(struct str path, struct str spec,
+                                const struct config_check_options *options);
+
+#endif

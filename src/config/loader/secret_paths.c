@@ -1,0 +1,115 @@
+/* Finds secret files by walking the field descriptors of the configuration, in which all paths are
+ * already resolved.
+ *
+ * A secret file is any field whose name ends in _file, except log files, and any entry of `files`
+ * under http_headers. New sections are therefore covered automatically, and user-defined keys, such
+ * as those in `details`, are never mistaken for files. */
+#include "config/loader/secret_paths.h"
+
+#include "base/buf.h"
+
+#include <string.h>
+
+struct search {
+    struct buf field; /* The path of the field that is being visited. */
+    void (*visit)(void *arg, struct str field, struct str path);
+    void *arg;
+};
+
+static void visit_file(struct search *search, struct str path)
+{
+    if (path.n > 0)
+        search->visit(search->arg, buf_view(&search->field), path);
+}
+
+static void visit_object(struct search *search, const struct bind_type *type, const char *object,
+                         bool is_header);
+
+/* Visits the objects of a pointer, list or map field. */
+static void visit_elements(struct search *search, const struct bind *descriptor, const char *object)
+{
+    size_t path_length = search->field.n;
+    const char *elements;
+    memcpy(&elements, object + descriptor->offset, sizeof elements);
+    size_t count;
+    if (descriptor->kind == BIND_KIND_POINTER)
+        count = elements ? 1 : 0;
+    else
+        count = *(const size_t *)(object + descriptor->count_offset);
+
+    for (size_t i = 0; i < count; i++) {
+        const char *element = elements + i * descriptor->type->size;
+
+        /* The first member of a map's element is its key. */
+        if (descriptor->kind == BIND_KIND_MAP)
+            buf_printf(&search->field, ".%.*s", STR_ARG(*(const struct str *)element));
+        else if (descriptor->kind == BIND_KIND_LIST)
+            buf_printf(&search->field, "[%zu]", i);
+        visit_object(search, descriptor->type, element,
+                     strcmp(descriptor->key, "http_headers") == 0);
+        buf_truncate(&search->field, path_length);
+    }
+}
+
+/* Visits the secret files of an object and its children. is_header marks an entry of
+ * http_headers. */
+static void visit_object(struct search *search, const struct bind_type *type, const char *object,
+                         bool is_header)
+{
+    size_t path_length = search->field.n;
+    for (const struct bind *descriptor = type->fields;
+         descriptor < type->fields + type->fields_count; descriptor++) {
+        struct str key = str_c(descriptor->key);
+        const void *value = object + descriptor->offset;
+        if (descriptor->inactive)
+            continue;
+
+        if (key.n)
+            buf_printf(&search->field, "%s%s", path_length ? "." : "", descriptor->key);
+        if (descriptor->kind == BIND_KIND_OBJECT || descriptor->kind == BIND_KIND_INLINE)
+            visit_object(search, descriptor->type, value, /*is_header=*/false);
+        else if (descriptor->type)
+            visit_elements(search, descriptor, object);
+        else if (descriptor->kind == BIND_KIND_STR && str_ends(key, STR("_file")) &&
+                 !str_ends(key, STR("_log_file")))
+            visit_file(search, *(const struct str *)value);
+        else if (is_header && str_eq(key, STR("files")))
+            for (size_t i = 0; i < ((const struct str_list *)value)->n; i++)
+                visit_file(search, ((const struct str_list *)value)->v[i]);
+        buf_truncate(&search->field, path_length);
+    }
+}
+
+void config_secret_paths_visit(const struct config *config,
+                               void (*visit)(void *arg, struct str field, struct str path),
+                               void *arg)
+{
+    struct search search = { .visit = visit, .arg = arg };
+    for (size_t i = 0; i < config->alertmanager->receivers_count; i++) {
+        buf_printf(&search.field, "receivers[%zu]", i);
+        if (config->alertmanager->receivers[i].used)
+            visit_object(&search, &config_receiver_bind,
+                         (const char *)&config->alertmanager->receivers[i],
+                         /*is_header=*/false);
+        buf_reset(&search.field);
+    }
+
+    struct prometheus_config rest = *config->prometheus;
+
+    /* Report jobs by name instead of by index, because some come from other files. */
+    rest.scrape_configs_count = 0;
+    for (size_t i = 0; i < rest.jobs_count; i++) {
+        buf_printf(&search.field, "scrape_configs[%.*s]", STR_ARG(rest.jobs[i]->job_name));
+        visit_object(&search, &scrape_config_bind, (const char *)rest.jobs[i], /*is_header=*/false);
+        buf_reset(&search.field);
+    }
+
+    visit_object(&search, &prometheus_sections_bind, (const char *)&rest, /*is_header=*/false);
+    visit_object(&search, &prometheus_remote_bind, (const char *)&rest, /*is_header=*/false);
+    buf_c(&search.field, "event_recorder");
+    if (config->alertmanager->event_recorder)
+        visit_object(&search, &event_recorder_config_bind,
+                     (const char *)config->alertmanager->event_recorder,
+                     /*is_header=*/false);
+    buf_deinit(&search.field);
+}

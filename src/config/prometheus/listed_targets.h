@@ -1,0 +1,24 @@
+/* Checks that the targets in static_configs and in the files of file_sd_configs are valid after
+ * relabeling. The functions may be called on any thread. */
+#ifndef TOCSIN_CONFIG_PROMETHEUS_LISTED_TARGETS_H
+#define TOCSIN_CONFIG_PROMETHEUS_LISTED_TARGETS_H
+
+#include "config/prometheus/prometheus_config.h"
+
+struct listed_targets {
+    struct arena *arena; /* For temporary data. */
+    struct fs *fs;       /* If it is NULL, only static_configs are checked. */
+
+    /* If set, receives promtool's warning for each pattern that matches no file. */
+    struct buf *warnings;
+};
+
+/* Check the targets of a job, or of an entry of alerting.alertmanagers. They set err for the first
+ * invalid target or file. */
+MUST_CHECK bool listed_targets_check_job(const struct listed_targets *check,
+                                         const struct scrape_config *job, struct err *err);
+MUST_CHECK bool listed_targets_check_alertmanagers(const struct listed_targets *check,
+                                                   const struct alertmanager_config *am,
+                                                   struct err *err);
+
+#endif
