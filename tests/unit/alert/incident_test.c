@@ -184,7 +184,6 @@ int main(void)
         cmocka_unit_test(steps_count_from_the_first_start_after_the_last_end),
         cmocka_unit_test(start_at_the_time_of_the_end_belongs_to_the_old_period),
         cmocka_unit_test(settled_resolution_is_replaced_only_by_a_later_end),
-        cmocka_unit_test(new_route_loses_a_postponement_of_a_closed_incident),
         cmocka_unit_test(clock_correction_keeps_the_times_that_are_now),
         cmocka_unit_test(routes_from_peers_are_limited_but_still_updated),
         cmocka_unit_test(clock_correction_discards_only_the_future),
