@@ -545,6 +545,7 @@ static void request(void)
     struct visit visit;
     struct api_call call = visit_begin(&visit);
     call.api = &fixture.api;
+    call.v1 = fixture.rules ? &fixture.v1 : NULL;
     fixture.api.fetch = fixture.rules ? fetch_rule_state : NULL;
     call.user = scenario_option("user");
     call.now = alert_fixture_at(&fixture.alerting, fixture.ahead_ms);
