@@ -182,14 +182,19 @@ static struct str widened_pattern(const struct search *search)
 {
     const struct matcher *matcher = search->matcher;
     struct buf pattern = { 0 };
+    bool is_listable = search->missed_count <= LISTED_BOUNDS_MAX;
+    for (size_t i = 0; i < matcher->value.n; i++)
+        is_listable &= str_find_byte(STR("*{"), matcher->value.p[i]) == STR_NPOS &&
+                       !str_starts(str_from(matcher->value, i), STR("]+"));
+
     if (!matcher->re) {
         write_escaped(&pattern, matcher->value);
         buf_str(&pattern, buf_view(&search->suffixed));
-    } else if (search->missed_count <= LISTED_BOUNDS_MAX || search->suffixed.n == 0) {
+    } else if (is_listable || search->suffixed.n == 0) {
         buf_str(&pattern, matcher->value);
         buf_str(&pattern, buf_view(&search->suffixed));
     } else {
-        /* A pattern such as [0-9]+ has more bounds than a list can hold. */
+        /* A pattern such as [0-9]{4,} has more bounds than were tried or a list can hold. */
         struct str value = matcher->value;
         if (str_ends(value, STR("$")) && !str_ends(value, STR("\\$")))
             value.n--;
