@@ -73,7 +73,8 @@ static void regex_gains_only_the_forms_that_it_lacks(void **state)
                   "le=~\"^[25]0$|20[.]0|50[.]0\"");
     expect_repair("le=~\"1048576(\\\\.0)?\"", "match the stored form \"1.048576e+06\"",
                   "le=~\"1048576(\\\\.0)?|1[.]048576e[+]06\"");
-    expect_repair("le=~\"[0-9]{4,}\"", "\"1000.0\"", "le=~\"(?:[0-9]{4,})(?:[.]0)?\"");
+    expect_repair("le=~\"[0-9]{4,}\"", "match the stored form \"1000.0\"",
+                  "le=~\"(?:[0-9]{4,})(?:[.]0)?\"");
     expect_repair("le=~\"[0-9]+$\"",
                   "match the stored form \"0.0\", \"1.0\", \"2.0\", \"3.0\", \"4.0\", \"5.0\", "
                   "\"6.0\", \"7.0\", \"8.0\", \"9.0\", \"10.0\", \"11.0\" and more",
