@@ -23,6 +23,17 @@ const withoutPort = (instance: string) => instance.replace(/^(\[.*\]|[^:]*):\d+$
 const oneOf = (name: string, values: string[]) =>
   mergeEqualities(values.map((value) => equals(name, value)));
 
+/* On Kubernetes, some exporters have the name of a node in `node`, and others in `instance`. Returns
+ * an alert that has it in the other label, if there can be one. */
+function counterpartOf(labels: Labels): Labels[] {
+  const { cluster, namespace, node, instance = "" } = labels;
+  const within: Labels = cluster ? { cluster } : {};
+  if (node) return [{ ...within, instance: node }];
+  const isNodeName =
+    /^[^:]*[a-z][^:]*$/.test(instance) && !rankLabels(labels).scrape.includes("instance");
+  return isNodeName && (cluster || namespace) ? [{ ...within, node: instance }] : [];
+}
+
 function relationsOf(alerts: Labels[]): { text: string; matchers: Matcher[] }[] {
   return RELATIONS.flatMap(({ label, noun, within }) => {
     const having = alerts.filter(
@@ -47,7 +58,7 @@ function relationsOf(alerts: Labels[]): { text: string; matchers: Matcher[] }[] 
 
 /* `alerts` must not be empty. If they name no such object, the link finds their alert names. */
 export function RelatedLinks({ alerts }: { alerts: Labels[] }) {
-  const relations = relationsOf(alerts);
+  const relations = relationsOf([...alerts, ...alerts.flatMap(counterpartOf)]);
   if (relations.length === 0) {
     const names = distinct(alerts.map((labels) => labels.alertname ?? ""));
     relations.push({ text: "the same name", matchers: oneOf("alertname", names) });
