@@ -108,6 +108,10 @@ export function TimelineCard({ fingerprint, title }: { fingerprint: string; titl
             {!why.annotations && <IncidentText why={why} />}
             <Entries why={why} />
             <Warnings warnings={why.warnings} />
+            <p class="dim">
+              This is the alert's last incident.{" "}
+              <a href={labelsLink("history", why.labels) + "&span=1w"}>Show earlier ones</a>
+            </p>
           </>
         )}
       </Loaded>
