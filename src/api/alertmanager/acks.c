@@ -247,6 +247,9 @@ static void copy_ack(struct arena *arena, const struct ack *ack, struct ack_call
         state->starts[i] = ack_incident_start(ack, i);
     }
 
+    /* Another responder does not take over the comment, which would then appear under their name. */
+    const bool keeps_comment =
+        !request->has_comment && str_eq(request->created_by, ack->silence->created_by);
     state->silence_starts_at = ack->silence->starts_at;
     state->spec = (struct ack_spec){
         .alerts = state->alerts,
@@ -254,8 +257,7 @@ static void copy_ack(struct arena *arena, const struct ack *ack, struct ack_call
         .alerts_count = ack->alerts_count,
         .created_at = ack->created_at,
         .created_by = request->created_by,
-        .comment =
-            request->has_comment ? request->comment : arena_str(arena, ack->silence->comment),
+        .comment = keeps_comment ? arena_str(arena, ack->silence->comment) : request->comment,
     };
 }
 
