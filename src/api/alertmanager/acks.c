@@ -247,7 +247,7 @@ static void copy_ack(struct arena *arena, const struct ack *ack, struct ack_call
         state->starts[i] = ack_incident_start(ack, i);
     }
 
-    /* Another responder does not take over the comment, which would then appear under their name. */
+    /* The comment must not appear under the name of another responder. */
     const bool keeps_comment =
         !request->has_comment && str_eq(request->created_by, ack->silence->created_by);
     state->silence_starts_at = ack->silence->starts_at;
