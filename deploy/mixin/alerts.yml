@@ -204,4 +204,4 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.instance }} has {{ $value }} block(s) waiting for upload."
-      description: Blocks stay on the local disk until they are uploaded. Check the bucket and its credentials.
+      description: Blocks stay on the local disk while there is room. Check the bucket and its credentials.

@@ -289,7 +289,7 @@ tests:
     - exp_labels: {severity: warning, job: tocsin, instance: a}
       exp_annotations:
         summary: a has 2 block(s) waiting for upload.
-        description: Blocks stay on the local disk until they are uploaded. Check the bucket and its credentials.
+        description: Blocks stay on the local disk while there is room. Check the bucket and its credentials.
 
 - name: the notification rate is summed over the replicas
   interval: 1m

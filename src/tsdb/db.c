@@ -181,6 +181,56 @@ static bool is_replaced(const struct scan *scan, const struct ulid *ulid)
     return false;
 }
 
+/* Returns by how much the TSDB would exceed its room if `kept_bytes` of its blocks stayed and
+ * `freed_bytes` were deleted. The room is limited by the retention size and by the disk. */
+static uint64_t excess_bytes(struct tsdb *db, uint64_t kept_bytes, uint64_t freed_bytes)
+{
+    const uint64_t head_bytes = tsdb_head_bytes(db);
+    const uint64_t bytes_max = atomic_load(&db->retention_bytes);
+    uint64_t excess = 0;
+    if (bytes_max > 0 && head_bytes + kept_bytes > bytes_max)
+        excess = head_bytes + kept_bytes - bytes_max;
+
+    /* The next block and the next checkpoint are each smaller than the files of the head. */
+    const uint64_t needed = 2 * head_bytes;
+    const uint64_t available =
+        db->options.available_bytes ? db->options.available_bytes(tsdb_dir(db)) : UINT64_MAX;
+    if (available < needed && available + freed_bytes < needed)
+        excess = max_u64(excess, needed - available - freed_bytes);
+    return excess;
+}
+
+/* Clears the flags of the expired blocks that the owner still needs. If there is no room for all of
+ * them, the oldest stay flagged, so that an outage of the bucket cannot stop new samples. */
+static void spare_held_blocks(struct tsdb *db, const struct scan *scan, bool *to_delete)
+{
+    size_t *held = mem_alloc_array(scan->blocks_count, sizeof *held);
+    size_t held_count = 0;
+    uint64_t kept_bytes = 0, freed_bytes = 0;
+    for (size_t i = 0; i < scan->blocks_count; i++) {
+        const struct block *block = scan->blocks[i];
+        const bool is_obsolete = block->meta.deletable || is_replaced(scan, &block->meta.ulid);
+        if (to_delete[i] && !is_obsolete && tsdb_is_held(db, &block->meta, TSDB_DROPPED)) {
+            held[held_count++] = i;
+            to_delete[i] = false;
+        }
+        if (to_delete[i] || is_obsolete)
+            freed_bytes += block->size_bytes;
+        else
+            kept_bytes += block->size_bytes;
+    }
+
+    uint64_t excess = held_count > 0 ? excess_bytes(db, kept_bytes, freed_bytes) : 0;
+    for (size_t i = 0; i < held_count && excess > 0; i++) {
+        const struct block *block = scan->blocks[held[i]];
+        log_warn("No room to keep an expired block that may not have been uploaded",
+                 LOG_CSTR("block", block->meta.ulid.text));
+        to_delete[held[i]] = true;
+        excess -= min_u64(block->size_bytes, excess);
+    }
+    mem_free(held);
+}
+
 /* Flags the blocks to delete: those that exceed the retention, are marked deletable or were
  * replaced by a compaction (D3). */
 static void mark_for_deletion(struct tsdb *db, const struct scan *scan, bool *to_delete)
@@ -200,12 +250,10 @@ static void mark_for_deletion(struct tsdb *db, const struct scan *scan, bool *to
     bool by_time = false, by_size = false;
     plan_retention(metas, sizes, scan->blocks_count, bytes_max ? tsdb_head_bytes(db) : 0,
                    age_max_ms, bytes_max, to_delete);
+    spare_held_blocks(db, scan, to_delete);
 
+    /* Find out which retention limit applied, for the metrics. */
     for (size_t i = 0; i < scan->blocks_count; i++) {
-        /* Spare the blocks that the owner still needs. For the other expired blocks, find out which
-         * retention limit applied, for the metrics. */
-        if (to_delete[i] && !metas[i]->deletable && tsdb_is_held(db, metas[i], TSDB_DROPPED))
-            to_delete[i] = false;
         if (!to_delete[i] || metas[i]->deletable)
             continue;
         if (age_max_ms > 0 && newest - metas[i]->maxt >= age_max_ms)

@@ -202,6 +202,40 @@ def test_uploaded_blocks_stay_until_they_are_found_in_the_bucket():
     assert value_at(port, START + HOUR) == (START + HOUR) % 9973
 
 
+def test_blocks_that_wait_for_the_bucket_stay_within_the_retention_size():
+    """The bucket is down, and all but one of six blocks are past the retention time. They must stay
+    while there is room. Prometheus never exceeds its retention size, so neither may they. The
+    blocks that remain are uploaded when the bucket returns."""
+    data, s3, port = make_data(12), S3(), free_port()
+    blocks = [m["ulid"] for m in oldest_first(data)]
+    for block in blocks:
+        with open(f"{data}/{block}/chunks/000001", "ab") as f:
+            f.write(bytes(1 << 20))
+
+    def blocks_left_with(size):
+        process = server(
+            data,
+            port,
+            f"--objstore.config={s3.config}",
+            "--storage.tsdb.retention.time=2h",
+            f"--storage.tsdb.retention.size={size}",
+        )
+        wait_for("the server", ready(port))
+        if not s3.away:
+            wait_for("the uploads", lambda: len(uploaded(s3.bucket())) == 3)
+        assert process.stop() == 0, process.output()
+        return [m["ulid"] for m in oldest_first(data)], process.output()
+
+    s3.away = True
+    assert blocks_left_with("7MB")[0] == blocks
+    left, log = blocks_left_with("3600KB")
+    assert left == blocks[3:] and log.count("may not have been uploaded") == 3, log
+
+    s3.away = False
+    blocks_left_with("3600KB")
+    assert set(uploaded(s3.bucket())) == set(blocks[3:])
+
+
 def reader_of(bucket, data, *more):
     """Starts a server with this bucket directory, and returns its port once it has loaded
     blocks."""

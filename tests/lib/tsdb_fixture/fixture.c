@@ -19,6 +19,7 @@ static struct fixture {
     struct storage_opening opening;
     struct str held;         /* The blocks that a `protect-block` step protects. */
     enum tsdb_end held_from; /* Whether it protects them from merging or from deletion. */
+    uint64_t free_bytes;     /* What the TSDB measures as the free space of its disk. */
     int64_t checks_until_overdue;
 } fixture;
 
@@ -155,6 +156,13 @@ static bool is_held(void *arg, const struct ulid *ulid, int level, enum tsdb_end
     return level >= 1 && how == fixture.held_from && str_contains(fixture.held, ulid_str(ulid));
 }
 
+/* With --free-bytes=N, the disk reports that much free space, whatever is written or deleted. */
+static uint64_t available_bytes(struct str dir)
+{
+    (void)dir;
+    return fixture.free_bytes;
+}
+
 /* With --shutdown-overdue-after-checks=N, shutdown runs out of time after N checks and abandons its
  * snapshot. */
 static bool is_shutdown_overdue(void *arg)
@@ -187,6 +195,11 @@ static void apply_step_options(struct tsdb_options *options)
     options->series_max_bytes = size_option("replay-budget-bytes", options->series_max_bytes);
     if (scenario_has("memory-limit"))
         options->memory = fake_memory_replace(size_option("memory-limit", 0));
+
+    if (scenario_has("free-bytes")) {
+        fixture.free_bytes = size_option("free-bytes", 0);
+        options->available_bytes = available_bytes;
+    }
 
     options->quarantine_blocks |= scenario_has("quarantine");
     options->snapshot_on_shutdown |= scenario_has("snapshot-on-shutdown");
