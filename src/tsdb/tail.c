@@ -216,39 +216,37 @@ static bool is_skippable(const struct tsdb_tail *tail, struct str packed)
     return record_has_times(type) || type == RECORD_TOMBSTONES;
 }
 
-/* Reads the next record into tail->record. *got is false if none is available now, and *ended is
- * set if none will follow. Unless wants_samples is set, skippable records are returned without
- * items. */
-static bool next_record(struct tsdb_tail *tail, bool wants_samples, bool *got, bool *ended,
-                        struct err *err)
+/* Returns false if the reader has reached what the writer has written (T1). Sets *live to whether
+ * the writer still appends to the segment. */
+static bool prepare_read(struct tsdb_tail *tail, bool *live)
 {
-    ASSERT(tail->reading && !tail->summary); /* The summary is read first (T4). */
-    struct str bytes;
     uint32_t live_segment;
     uint64_t written;
-    *got = false;
-    *ended = false;
-
     wal_written(&tail->db->head.wal, &live_segment, &written);
-    bool live = !tail->in_checkpoint && tail->segment == live_segment;
-    if (live && tail->reader.offset >= written)
-        return true;
+    *live = !tail->in_checkpoint && tail->segment == live_segment;
+    if (*live && tail->reader.offset >= written)
+        return false;
 
     /* The read-ahead buffer is not valid beyond what had been written when it was filled. */
     if (tail->reader.offset >= tail->buffered_upto) {
         wal_reader_refresh(&tail->reader);
-        tail->buffered_upto = live ? written : UINT64_MAX;
+        tail->buffered_upto = *live ? written : UINT64_MAX;
     }
+    return true;
+}
 
+/* Reads the next record into tail->record. *got is false at the end of the file. Unless
+ * wants_samples is set, skippable records are returned without items. */
+static bool next_record(struct tsdb_tail *tail, bool wants_samples, bool *got, struct err *err)
+{
+    struct str bytes;
     if (!wal_reader_next_packed(&tail->reader, &bytes, got, err))
         return false;
     tail->record.n = 0;
-    if (*got && (wants_samples || !is_skippable(tail, bytes)) &&
-        (!wal_reader_unpack(&tail->reader, &bytes, err) ||
-         !record_decode(&tail->record, bytes, err)))
-        return false;
-    *ended = !live && !*got;
-    return true;
+    if (!*got || (!wants_samples && is_skippable(tail, bytes)))
+        return true;
+    return wal_reader_unpack(&tail->reader, &bytes, err) &&
+           record_decode(&tail->record, bytes, err);
 }
 
 /* Closes the checkpoint or segment that has ended, and moves past it. */
@@ -326,17 +324,31 @@ static enum step step_in_summary(struct tsdb_tail *tail, struct tail_batch *out,
 
 static enum step step_in_wal(struct tsdb_tail *tail, struct tail_batch *out, struct err *err)
 {
-    bool got;
-    bool ended;
-    bool wants_samples = !tail->in_checkpoint && tail_position_cmp(out->at, tail->start) >= 0;
-    if (!next_record(tail, wants_samples, &got, &ended, err))
-        return STEP_FAILED;
-    ASSERT(!got || !ended);
+    ASSERT(tail->reading && !tail->summary); /* The summary is read first (T4). */
+    bool live;
+    if (!prepare_read(tail, &live))
+        return STEP_END;
 
-    if (ended)
+    /* Padding is a step of its own, because the written or buffered data may end with it. A search
+     * for the next record would take that for the end of the segment. */
+    const uint64_t offset = tail->reader.offset;
+    if (!wal_reader_skip_padding(&tail->reader, err))
+        return STEP_FAILED;
+    if (!tail->in_checkpoint && tail->reader.offset > offset) {
+        tail->offset = tail->reader.offset;
+        return STEP_AGAIN;
+    }
+
+    bool got;
+    bool wants_samples = !tail->in_checkpoint && tail_position_cmp(out->at, tail->start) >= 0;
+    if (!next_record(tail, wants_samples, &got, err))
+        return STEP_FAILED;
+    if (!got && live)
+        return STEP_END;
+    if (!got) {
         finish_source(tail);
-    if (!got)
-        return ended ? STEP_AGAIN : STEP_END;
+        return STEP_AGAIN;
+    }
 
     if (tail->in_checkpoint)
         out->segment = tail->checkpoint;

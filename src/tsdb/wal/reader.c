@@ -180,6 +180,22 @@ static bool skip_padding(struct wal_reader *reader, size_t left, struct err *err
     return true;
 }
 
+/* Returns whether padding starts at this byte, which is `left` bytes before the end of its page. */
+static bool is_padding(uint8_t byte, size_t left)
+{
+    return (byte & WAL_FRAGMENT_TYPE_MASK) == FRAGMENT_PAD || left < WAL_FRAGMENT_HEADER;
+}
+
+bool wal_reader_skip_padding(struct wal_reader *reader, struct err *err)
+{
+    const size_t left = WAL_PAGE_BYTES - (size_t)(reader->offset % WAL_PAGE_BYTES);
+    const uint8_t *p;
+    size_t have = 0;
+    if (reader->file && !peek(reader, 1, &p, &have, err))
+        return false;
+    return have == 0 || !is_padding(p[0], left) || skip_padding(reader, left, err);
+}
+
 /* Reads the fragment at reader->offset; `left` is the number of bytes to the end of the page. If
  * the fragment completes a record, sets *whole and returns the record in *record. */
 static bool read_fragment(struct wal_reader *reader, size_t left, bool *whole, struct str *record,
@@ -283,7 +299,7 @@ bool wal_reader_next_packed(struct wal_reader *reader, struct str *packed, bool 
             continue;
         }
 
-        if ((p[0] & WAL_FRAGMENT_TYPE_MASK) == FRAGMENT_PAD || left < WAL_FRAGMENT_HEADER) {
+        if (is_padding(p[0], left)) {
             if (!skip_padding(reader, left, err))
                 return false;
             continue;

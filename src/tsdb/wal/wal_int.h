@@ -82,6 +82,10 @@ MUST_CHECK bool wal_reader_next(struct wal_reader *reader, struct str *record, b
 MUST_CHECK bool wal_reader_next_packed(struct wal_reader *reader, struct str *packed, bool *got,
                                        struct err *err);
 
+/* Moves reader->offset to the next page if it is at padding. Unlike wal_reader_next(), this never
+ * leaves the segment, which may still grow. The errors are those of that function. */
+MUST_CHECK bool wal_reader_skip_padding(struct wal_reader *reader, struct err *err);
+
 /* Returns the type byte of the most recent record without decompressing it, or 0 if that is not
  * possible. */
 uint8_t wal_reader_type(const struct wal_reader *reader, struct str packed);

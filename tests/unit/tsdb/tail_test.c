@@ -9,6 +9,9 @@
 #include "lib/memfs.h"
 #include "lib/tsdb_fixture.h"
 #include "tsdb/tsdb.h"
+#include "tsdb/wal/wal_int.h"
+
+#include <string.h>
 
 #define NOW INT64_C(1700006400000)
 
@@ -120,11 +123,69 @@ static void remote_write_wal_reader_reports_truncated_data_as_skipped(void **sta
     memfs_free(m);
 }
 
+/* Commits one sample of a new series that has a label value of the given length. */
+static void put_series(struct tsdb *db, size_t value_bytes)
+{
+    static char text[WAL_PAGE_BYTES];
+    struct appender *a;
+    struct err err = { 0 };
+    memset(text, 'x', sizeof text);
+    struct label name = { STR("__name__"), str_of(text, value_bytes) };
+    const struct labels ls = { &name, 1 };
+    assert_true(storage_appender(tsdb_storage(db), NULL, &a, &err));
+    assert_int_equal(append_sample(a, &(series_ref){ 0 }, &ls, NOW, 1), APPEND_OK);
+    assert_true(append_commit(a, &err));
+}
+
+/* If a record leaves no room for a header in its page, the writer pads that page. The lengths below
+ * move the end of the first commit across the end of the page, a byte at a time. Every later sample
+ * must arrive, whether a tail had reached that point, had only read ahead to it, or starts there. */
+static void remote_write_wal_reader_continues_after_padding(void **state)
+{
+    enum { CAUGHT_UP, READ_AHEAD, STARTED, TAILS };
+    size_t page_ends = 0;
+    (void)state;
+    for (size_t length = WAL_PAGE_BYTES - 100; length < WAL_PAGE_BYTES - 40; length++) {
+        struct memfs *m = memfs_new();
+        struct tsdb *db;
+        struct tail *tails[TAILS];
+        struct tail_batch batch = { 0 };
+        struct err err = { 0 };
+        const struct tsdb_options options = { .fs = memfs_fs(m),
+                                              .dir = STR("d"),
+                                              .compression = TSDB_PLAIN };
+        assert_true(tsdb_open(&options, NOW, &db, &err));
+        assert_true(tsdb_tail_open(db, NULL, &tails[CAUGHT_UP], &err));
+        assert_true(tsdb_tail_open(db, NULL, &tails[READ_AHEAD], &err));
+
+        put_series(db, length);
+        page_ends += tsdb_tail_end(db).offset == WAL_PAGE_BYTES;
+        assert_int_equal(read_all(tails[CAUGHT_UP]).samples, 1);
+        assert_int_equal(tail_behind_bytes(tails[CAUGHT_UP]), 0);
+        for (bool got; batch.samples_count == 0;)
+            assert_true(tail_next(tails[READ_AHEAD], &batch, &got, &err) && got);
+        assert_true(tsdb_tail_open(db, NULL, &tails[STARTED], &err));
+
+        put(db, NOW + 1, 2);
+        put(db, NOW + 2, 3);
+        for (size_t i = 0; i < TAILS; i++) {
+            assert_int_equal(read_all(tails[i]).samples, 2);
+            tail_close(tails[i]);
+        }
+        tsdb_close(db);
+        memfs_free(m);
+    }
+
+    /* One commit filled the page exactly, and the others were padded. */
+    assert_int_equal(page_ends, WAL_FRAGMENT_HEADER);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(remote_write_wal_reader_resumes_at_position_after_restart),
         cmocka_unit_test(remote_write_wal_reader_reports_truncated_data_as_skipped),
+        cmocka_unit_test(remote_write_wal_reader_continues_after_padding),
     };
     static const char *const paths[] = { "tests/unit/tsdb/tail.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
