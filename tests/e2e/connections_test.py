@@ -415,6 +415,21 @@ def test_retry_returns_from_a_standby_to_the_first_address(resolver):
     assert (len(primary.connections), len(standby.connections)) == (2, 1)
 
 
+@pytest.mark.long
+def test_idle_connection_delivers_while_the_name_server_fails(resolver):
+    """Alertmanager keeps an idle connection for five minutes, and libcurl's default is under two."""
+    receiver = ScriptedReceiver(LIVE, [200, 200])
+    hook = {"url": f"http://hook.test:{receiver.port}/"}
+    server = start_with_resolver(alerting_config({"A": {"webhook_configs": [hook]}}))
+    post_alerts(server.port, alert("A"))
+    wait_for_successes(server, 1)
+
+    resolver.find = lambda name: Resolver.FAILURE
+    time.sleep(125)  # libcurl reads its own clock.
+    post_alerts(server.port, alert("A", {"n": "2"}))
+    wait_for_successes(server, 2)
+
+
 def test_malformed_sortlist_does_not_stop_lookups(resolver):
     resolver.find = {"hook.b.test": [LIVE]}.get
     endpoint = Endpoint("webhook", False)

@@ -21,6 +21,10 @@
 
 /* ---- Connection pools (http_client_pool.c) ---- */
 
+/* An idle connection is reused for this long, as in Alertmanager and Prometheus. It needs no
+ * lookup, so it keeps working while the name server is down. */
+#define CONNECTION_IDLE_S 300
+
 /* The settings that two transfers must have in common to share a connection. */
 struct pool_settings {
     const struct http_tls_config *tls; /* NULL if neither the server nor the proxy uses TLS. */

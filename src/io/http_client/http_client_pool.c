@@ -15,8 +15,8 @@
 #include <string.h>
 
 enum {
-    POOL_IDLE_MS = 120 * 1000, /* Slightly more than the default of CURLOPT_MAXAGE_CONN. */
-    MULTI_DESCRIPTORS = 2,     /* libcurl opens a socket pair for each multi handle. */
+    POOL_IDLE_MS = (CONNECTION_IDLE_S + 2) * 1000,
+    MULTI_DESCRIPTORS = 2, /* libcurl opens a socket pair for each multi handle. */
 };
 
 static void on_curl_timer(void *arg)
