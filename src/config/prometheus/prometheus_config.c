@@ -362,8 +362,15 @@ static void finish_global(struct config *config, struct config_cursor *cursor,
     global->scrape.failure_log_file = http_join_dir(arena, base, global->scrape.failure_log_file);
 
     config_cursor_global(cursor, "external_labels");
-    config->external_labels =
-        global_config_expand_labels(global, environment, arena, cursor->binding->notices);
+    struct notices *notices = cursor->binding->notices;
+    const size_t first = notices ? notices->n : 0;
+    config->external_labels = global_config_expand_labels(global, environment, arena, notices);
+
+    /* The expansion knows only the values, so its warnings get their line here. */
+    const struct config_source *source = cursor->current;
+    const struct yaml_node *section = source ? yaml_get(source->doc.root, STR("global")) : NULL;
+    for (size_t i = first; section && notices && i < notices->n; i++)
+        notices->v[i].line = yaml_line_of_key(section, STR("external_labels"));
 }
 
 void prometheus_config_finish(struct config *snapshot, struct config_cursor *cursor, struct fs *fs,
