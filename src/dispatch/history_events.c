@@ -34,9 +34,8 @@ static const struct silence *first_silence(struct dispatch *dispatcher, struct a
 static struct str describe_silence(struct dispatch *dispatcher, const struct silence *silence)
 {
     buf_reset(&dispatcher->text);
-    buf_printf(&dispatcher->text, "by silence %.*s", STR_ARG(silence->id));
-    if (silence->created_by.n)
-        buf_printf(&dispatcher->text, " of %.*s", STR_ARG(silence->created_by));
+    buf_printf(&dispatcher->text, "by silence %.*s of %.*s", STR_ARG(silence->id),
+               STR_ARG(silence_author(silence)));
     return buf_view(&dispatcher->text);
 }
 
