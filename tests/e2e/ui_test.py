@@ -229,16 +229,9 @@ def test_ui_group_silence_is_previewed_edited_and_expired(fixture, browser):
             if s["comment"] == "being replaced"
         ],
     )[0]
-    _, out, _ = run(
-        [
-            TOCSINCTL,
-            f"--alertmanager.url=http://127.0.0.1:{fixture.b.port}",
-            "silence",
-            "query",
-            'alertname="ToNotify"',
-        ]
-    )
-    assert made["id"] in out, out
+    peer = f"--alertmanager.url=http://127.0.0.1:{fixture.b.port}"
+    query = [TOCSINCTL, peer, "silence", "query", 'alertname="ToNotify"']
+    wait_for("the silence on the peer", lambda: made["id"] in run(query)[1])
 
     browser.open(fixture.port, "#/silences")
     browser.see("being replaced", "ann", 'alertname="ToNotify"')
