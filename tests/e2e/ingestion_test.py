@@ -271,10 +271,10 @@ def test_otlp_trace_id_replaces_attribute_of_that_name():
 
 
 def test_otlp_explicit_infinite_bound_gives_one_bucket():
-    """The count of the implicit overflow bucket is added to +Inf: 2 + 3 + 1."""
+    """Prometheus 3.14 stores 2 + 3, without the count of the implicit overflow bucket."""
     store, now = start(), int(time.time())
     post_otlp(store, otlp_histogram("size", now, [5, "Infinity"], [2, 3, 1]))
-    assert values(store, "size_bucket") == {"5": 2, "+Inf": 6}
+    assert values(store, "size_bucket") == {"5": 2, "+Inf": 5}
 
 
 # Remote write
