@@ -9,7 +9,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static void read_all(struct str text, size_t step, struct buf *out)
 {
     struct http_response_parser a = { 0 };
-    struct err err = { 0 };
     struct str piece;
     enum http_parser_state state = HTTP_PARSER_MORE;
     http_parser_begin(&a);
@@ -17,15 +16,12 @@ static void read_all(struct str text, size_t step, struct buf *out)
         struct str part = str_sub(text, 0, step);
         text = str_from(text, part.n);
         do {
-            state = http_parser_feed(&a, &part, &piece, &err);
+            state = http_parser_feed(&a, &part, &piece);
             if (state == HTTP_PARSER_BODY)
                 buf_str(out, piece);
         } while (state == HTTP_PARSER_BODY);
     }
-    if (state == HTTP_PARSER_MORE)
-        buf_printf(out, "|%d", http_parser_eof(&a, &err));
-    buf_printf(out, "|%d|%d|%zu|%s", (int)state, a.status, http_parser_header(&a, STR("a")).n,
-               err.text);
+    buf_printf(out, "|%d|%d", (int)state, a.status);
     http_parser_deinit(&a);
 }
 

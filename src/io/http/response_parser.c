@@ -2,7 +2,7 @@
  * responses.
  *
  *   HEADERS --> LENGTH -------------------------------> DONE
- *         \---> UNTIL_EOF --(connection closes)---------^
+ *         \---> UNTIL_EOF                               ^
  *         \---> CHUNK_SIZE --> CHUNK --> CHUNK_END --.  |
  *                   ^  \--(0)--> TRAILER ------------+--'
  *                   '--------------------------------' */
@@ -10,14 +10,12 @@
 
 #include "base/minmax.h"
 #include "base/num.h"
-#include "base/utf8.h"
 
 void http_parser_begin(struct http_response_parser *parser)
 {
     buf_reset(&parser->headers);
     buf_reset(&parser->line);
     parser->status = 0;
-    parser->keep_alive = false;
     parser->part = RESPONSE_PART_HEADERS;
     parser->left = 0;
     parser->skipped_bytes = 0;
@@ -41,23 +39,11 @@ static struct str next_line(struct str *rest)
     return line;
 }
 
-static bool protocol_error(struct err *err, const char *what, struct str line)
-{
-    return err_set(err, ERR_IO, "net/http: HTTP/1.x transport connection broken: %s %s", what,
-                   go_quoted(str_sub(line, 0, 128)).text);
-}
-
-static bool headers_too_long(struct err *err)
-{
-    return err_set(err, ERR_LIMIT, "net/http: server response headers exceeded %u bytes; aborted",
-                   HTTP_HEADERS_BYTES_MAX);
-}
-
 /* Applies the size limit to 1xx responses and trailers, which are discarded. */
-static bool count_skipped(struct http_response_parser *parser, size_t size, struct err *err)
+static bool count_skipped(struct http_response_parser *parser, size_t size)
 {
     parser->skipped_bytes += size;
-    return parser->skipped_bytes <= HTTP_HEADERS_BYTES_MAX || headers_too_long(err);
+    return parser->skipped_bytes <= HTTP_HEADERS_BYTES_MAX;
 }
 
 struct str http_parser_status_text(struct str headers)
@@ -74,15 +60,14 @@ static bool is_http_1_0(const struct http_response_parser *parser)
     return str_starts(buf_view(&parser->headers), STR("HTTP/1.0"));
 }
 
-static bool read_status(struct http_response_parser *parser, struct str line, struct err *err)
+static bool read_status(struct http_response_parser *parser, struct str line)
 {
     int64_t status;
     struct str digits = str_sub(http_parser_status_text(line), 0, 3);
     if (!str_starts(line, STR("HTTP/")) || line.n < strlen("HTTP/1.1 200") ||
         line.p[strlen("HTTP/1.1")] != ' ' || !num_parse_i64(digits, 10, &status) || status < 100)
-        return protocol_error(err, "malformed HTTP response", line);
+        return false;
     parser->status = (int)status;
-    parser->keep_alive = !is_http_1_0(parser);
     return true;
 }
 
@@ -98,7 +83,8 @@ static void unfold(char *headers, size_t size)
     }
 }
 
-struct str http_parser_header(const struct http_response_parser *parser, struct str name)
+/* Returns the first header with this name; p is NULL if there is none. */
+static struct str find_header(const struct http_response_parser *parser, struct str name)
 {
     struct str rest = buf_view(&parser->headers), line;
     (void)next_line(&rest); /* Skip the status line. */
@@ -110,17 +96,11 @@ struct str http_parser_header(const struct http_response_parser *parser, struct 
     return (struct str){ 0 };
 }
 
-/* Determines from the headers how the body ends and whether the connection can be reused. */
-static bool choose_framing(struct http_response_parser *parser, struct err *err)
+/* Determines from the headers how the body ends. */
+static bool choose_framing(struct http_response_parser *parser)
 {
-    struct str connection = http_parser_header(parser, STR("Connection")),
-               length = http_parser_header(parser, STR("Content-Length"));
-    struct str coding = http_parser_header(parser, STR("Transfer-Encoding"));
-
-    if (str_eq_nocase(connection, STR("close")))
-        parser->keep_alive = false;
-    else if (str_eq_nocase(connection, STR("keep-alive")))
-        parser->keep_alive = true;
+    struct str length = find_header(parser, STR("Content-Length"));
+    struct str coding = find_header(parser, STR("Transfer-Encoding"));
 
     parser->part = RESPONSE_PART_DONE;
     if (parser->status == 204 || parser->status == 304)
@@ -130,37 +110,36 @@ static bool choose_framing(struct http_response_parser *parser, struct err *err)
      */
     if (coding.p && !is_http_1_0(parser)) {
         if (!str_eq_nocase(coding, STR("chunked")))
-            return protocol_error(err, "unsupported transfer encoding:", coding);
+            return false;
         parser->part = RESPONSE_PART_CHUNK_SIZE;
     } else if (length.p) {
         if (!num_parse_u64(length, 10, &parser->left))
-            return protocol_error(err, "bad Content-Length", length);
+            return false;
         parser->part = parser->left ? RESPONSE_PART_LENGTH : RESPONSE_PART_DONE;
     } else {
         parser->part = RESPONSE_PART_UNTIL_EOF;
-        parser->keep_alive = false;
     }
     return true;
 }
 
-static bool read_headers(struct http_response_parser *parser, struct err *err)
+static bool read_headers(struct http_response_parser *parser)
 {
     struct str rest = buf_view(&parser->headers), line = next_line(&rest);
-    if (!read_status(parser, line, err))
+    if (!read_status(parser, line))
         return false;
 
     unfold(parser->headers.p + (parser->headers.n - rest.n), rest.n);
     while ((line = next_line(&rest)).n) {
         if (str_find_byte(line, ':') == STR_NPOS)
-            return protocol_error(err, "malformed MIME header: missing colon:", line);
+            return false;
     }
 
     if (parser->status >= 200)
-        return choose_framing(parser, err);
+        return choose_framing(parser);
     parser->status = 0; /* The final response is still to come. */
     const size_t size = parser->headers.n;
     buf_reset(&parser->headers);
-    return count_skipped(parser, size, err);
+    return count_skipped(parser, size);
 }
 
 /* Moves input to the buffer until a line ends, or until an empty line if to_empty_line is set.
@@ -183,31 +162,31 @@ static bool accumulate_line(struct buf *buffer, struct str *bytes, bool to_empty
 
 /* ---- Chunked encoding ---- */
 
-static bool read_chunk_size(struct http_response_parser *parser, struct str line, struct err *err)
+static bool read_chunk_size(struct http_response_parser *parser, struct str line)
 {
     struct str digits;
     str_split(&line, ';', &digits);
     digits = str_trim(digits);
     if (digits.n > 16 || !num_parse_u64(digits, 16, &parser->left))
-        return err_set(err, ERR_IO, "invalid byte in chunk length");
+        return false;
     parser->part = parser->left ? RESPONSE_PART_CHUNK : RESPONSE_PART_TRAILER;
     return true;
 }
 
 /* Processes a complete framing line: a chunk size, the end of a chunk, or a trailer. */
-static bool read_framing(struct http_response_parser *parser, struct err *err)
+static bool read_framing(struct http_response_parser *parser)
 {
     struct str rest = buf_view(&parser->line), line = next_line(&rest);
     bool ok = true;
     if (parser->part == RESPONSE_PART_CHUNK_SIZE) {
-        ok = read_chunk_size(parser, line, err);
+        ok = read_chunk_size(parser, line);
     } else if (parser->part == RESPONSE_PART_CHUNK_END) {
-        ok = line.n == 0 || err_set(err, ERR_IO, "malformed chunked encoding");
+        ok = line.n == 0;
         parser->part = RESPONSE_PART_CHUNK_SIZE;
     } else if (line.n == 0) {
         parser->part = RESPONSE_PART_DONE;
     } else {
-        ok = count_skipped(parser, parser->line.n, err);
+        ok = count_skipped(parser, parser->line.n);
     }
     buf_reset(&parser->line);
     return ok;
@@ -230,21 +209,21 @@ static void consume_body(struct http_response_parser *parser, struct str *bytes,
             parser->part == RESPONSE_PART_LENGTH ? RESPONSE_PART_DONE : RESPONSE_PART_CHUNK_END;
 }
 
-static bool consume_lines(struct http_response_parser *parser, struct str *bytes, struct err *err)
+static bool consume_lines(struct http_response_parser *parser, struct str *bytes)
 {
     bool is_headers = parser->part == RESPONSE_PART_HEADERS;
     struct buf *buffer = is_headers ? &parser->headers : &parser->line;
     /* An incomplete line is not an error while it is within the limit. */
     if (!accumulate_line(buffer, bytes, is_headers))
-        return buffer->n <= HTTP_HEADERS_BYTES_MAX || headers_too_long(err);
-    const bool ok = is_headers ? read_headers(parser, err) : read_framing(parser, err);
+        return buffer->n <= HTTP_HEADERS_BYTES_MAX;
+    const bool ok = is_headers ? read_headers(parser) : read_framing(parser);
     if (is_headers && !ok)
         parser->status = 0; /* The status of a malformed response is not reported. */
     return ok;
 }
 
 enum http_parser_state http_parser_feed(struct http_response_parser *parser, struct str *bytes,
-                                        struct str *chunk, struct err *err)
+                                        struct str *chunk)
 {
     while (parser->part != RESPONSE_PART_DONE) {
         if (bytes->n == 0)
@@ -254,30 +233,8 @@ enum http_parser_state http_parser_feed(struct http_response_parser *parser, str
             consume_body(parser, bytes, chunk);
             return HTTP_PARSER_BODY;
         }
-        if (!consume_lines(parser, bytes, err))
+        if (!consume_lines(parser, bytes))
             return HTTP_PARSER_FAILED;
     }
     return HTTP_PARSER_DONE;
-}
-
-bool http_parser_eof(struct http_response_parser *parser, struct err *err)
-{
-    struct str rest = buf_view(&parser->headers), line;
-    if (parser->part == RESPONSE_PART_DONE || parser->part == RESPONSE_PART_UNTIL_EOF)
-        return true;
-    if (parser->part != RESPONSE_PART_HEADERS)
-        return err_set_cause(err, ERR_IO, ERR_CAUSE_TRUNCATED, "unexpected EOF");
-    if (rest.n == 0)
-        return err_set_cause(err, ERR_IO, ERR_CAUSE_CLOSED, "EOF");
-
-    line = next_line(&rest);
-    if (!read_status(parser, line, err))
-        return false;
-    parser->status = 0;
-    while (rest.n) { /* Report the same error as Go for truncated headers. */
-        line = next_line(&rest);
-        if (line.n && str_find_byte(line, ':') == STR_NPOS)
-            return protocol_error(err, "malformed MIME header: missing colon:", line);
-    }
-    return err_set_cause(err, ERR_IO, ERR_CAUSE_TRUNCATED, "unexpected EOF");
 }

@@ -1,16 +1,15 @@
 /* An incremental parser for HTTP/1.x responses to GET requests. It stores the headers and returns
- * the body without its framing.
+ * the body without its framing. The main process reads those of the metrics process with it.
  *
  * Call http_parser_begin(), then pass received bytes to http_parser_feed() until it reports the end
- * of the response. If the connection closes first, call http_parser_eof().
+ * of the response. It reports none for a body that only the end of the connection delimits.
  *
  * The headers are limited to HTTP_HEADERS_BYTES_MAX. The same limit applies to 1xx responses and
- * trailers together. The parser does no I/O, and its errors have the text of Go's net/http. */
+ * trailers together. The parser does no I/O. */
 #ifndef TOCSIN_IO_HTTP_RESPONSE_PARSER_H
 #define TOCSIN_IO_HTTP_RESPONSE_PARSER_H
 
 #include "base/buf.h"
-#include "base/err.h"
 #include "base/str.h"
 
 #include <stdbool.h>
@@ -25,8 +24,7 @@ enum http_parser_state {
     HTTP_PARSER_FAILED,
 };
 struct http_response_parser {
-    int status;      /* 0 until valid headers have been parsed. */
-    bool keep_alive; /* The connection can be reused after this response. */
+    int status; /* 0 until valid headers have been parsed. */
 
     /* The remaining fields are the parser's own state. */
 
@@ -53,16 +51,9 @@ void http_parser_deinit(struct http_response_parser *parser);
 /* Consumes input from the front of *bytes. With HTTP_PARSER_BODY, *chunk is a slice of that input.
  */
 enum http_parser_state http_parser_feed(struct http_response_parser *parser, struct str *bytes,
-                                        struct str *chunk, struct err *err);
-
-/* Returns the first header with this name; p is NULL if there is none. It is valid until the next
- * response begins. */
-struct str http_parser_header(const struct http_response_parser *parser, struct str name);
+                                        struct str *chunk);
 
 /* Returns the text after the version in a status line, such as "404 Not Found". */
 struct str http_parser_status_text(struct str headers);
-
-/* Reports that the connection has closed. Returns true if the response is complete. */
-MUST_CHECK bool http_parser_eof(struct http_response_parser *parser, struct err *err);
 
 #endif

@@ -142,11 +142,9 @@ static bool pass_connection(struct transfer *transfer)
 /* Returns false if the bytes are not a valid continuation of the response. */
 static bool parse_response(struct transfer *transfer, struct str bytes, struct buf *out)
 {
-    struct err ignored;
     struct str chunk;
     enum http_parser_state state;
-    while ((state = http_parser_feed(&transfer->parser, &bytes, &chunk, &ignored)) ==
-           HTTP_PARSER_BODY)
+    while ((state = http_parser_feed(&transfer->parser, &bytes, &chunk)) == HTTP_PARSER_BODY)
         buf_str(out, chunk);
     transfer->complete =
         state == HTTP_PARSER_DONE || (transfer->is_head && transfer->parser.status);

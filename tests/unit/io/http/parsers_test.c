@@ -317,26 +317,22 @@ static struct http_response_parser reader;
 static struct str read_response(struct str bytes, size_t step)
 {
     struct buf output = { 0 }, body = { 0 };
-    struct err err = { 0 };
     struct str piece, part = STR_EMPTY;
     enum http_parser_state state = HTTP_PARSER_MORE;
     http_parser_begin(&reader);
     while (bytes.n && state == HTTP_PARSER_MORE) {
         part = str_sub(bytes, 0, step);
         bytes = str_from(bytes, step);
-        while ((state = http_parser_feed(&reader, &part, &piece, &err)) == HTTP_PARSER_BODY)
+        while ((state = http_parser_feed(&reader, &part, &piece)) == HTTP_PARSER_BODY)
             buf_str(&body, piece);
     }
 
-    bool ok = state != HTTP_PARSER_FAILED && http_parser_eof(&reader, &err);
-    buf_printf(&output, "%d", reader.status);
-    if (ok)
-        buf_printf(&output, " %s, %s, %zu left",
-                   state == HTTP_PARSER_DONE ? "done" : "ends with the connection",
-                   reader.keep_alive ? "keep-alive" : "close", part.n + bytes.n);
+    buf_printf(&output, "%d ", reader.status);
+    if (state == HTTP_PARSER_DONE)
+        buf_printf(&output, "done, %zu left", part.n + bytes.n);
+    else
+        buf_c(&output, state == HTTP_PARSER_FAILED ? "failed" : "incomplete");
     append_field(&output, "body", arena_str_take(scenario_arena(), &body));
-    append_field(&output, "X", ok ? http_parser_header(&reader, STR("X")) : STR_EMPTY);
-    append_field(&output, "error", err_text(&err));
     return arena_str_take(scenario_arena(), &output);
 }
 
