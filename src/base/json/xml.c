@@ -6,7 +6,7 @@
 
 #include <expat.h>
 
-/* Newer versions of expat deprecate the position functions. Debian 12 lacks their replacements. */
+/* expat 2.9 in Debian 13 deprecates the position functions. Debian 12 lacks their replacements. */
 #pragma GCC diagnostic ignored "-Wdeprecated-declarations"
 
 struct open_element { /* An element whose end tag has not been read yet. */

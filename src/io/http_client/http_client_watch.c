@@ -103,7 +103,10 @@ void http_watch_open(struct connection_pool *pool, curl_socket_t fd)
  *
  * curl_easy_upkeep() does not reach the connections of a multi handle in libcurl 7.88, so the frame
  * goes directly to the TLS connection. libcurl stops within a frame only if the socket is full. The
- * stream is therefore between two frames if nothing waits to be written. */
+ * stream is therefore between two frames if nothing waits to be written.
+ *
+ * In libcurl 8.14, which Debian 13 has, curl_easy_upkeep() does reach them. It can replace
+ * this function once tocsin no longer builds on Debian 12. */
 static bool send_ping(void *arg)
 {
     static const uint8_t frame[9 + 8] = { 0, 0, 8, 6 }; /* Length 8, type 6, stream 0. */

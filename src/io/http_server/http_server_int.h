@@ -349,7 +349,8 @@ void exchange_shed(struct admission_entry *entry);
 void exchange_review_charges(struct http_server *server, int64_t now_ms);
 
 /* Returns whether the libmicrohttpd that was loaded is older than 1.0, which replaced the request
- * parser. Each workaround for the old parser depends on this function. */
+ * parser. Each workaround for the old parser depends on this function. They can be deleted once
+ * tocsin no longer builds on Debian 12. A release bundles version 1.0.1 from Debian 13. */
 static inline bool library_has_old_parser(void)
 {
     return MHD_get_version()[0] == '0';

@@ -1,8 +1,9 @@
 /* Reads the parts of the resolver's configuration files that the C library gets wrong.
  *
  * glibc 2.36 loops forever, holding a lock that all lookups need, if a sortlist line has a mask
- * after something other than an IPv4 address, or an unusual character. Alertmanager ignores such a
- * line. A file like that is therefore kept from the library, and only its basic settings apply.
+ * after something other than an IPv4 address, or an unusual character. Version 2.41 in Debian 13
+ * still does. Alertmanager ignores such a line. A file like that is therefore kept from the
+ * library, and only its basic settings apply.
  *
  * No documented function initializes the resolver state without reading the file, so this code
  * depends on the fields of that state. tests/unit/io/net/resolv_conf_test.c and the sortlist test
