@@ -15,6 +15,10 @@ GAPS = {*NODE_FAULTS, *ROLLING, *NETWORK_FAULTS, "scale"}
 
 Notice = collections.namedtuple("Notice", "time status node")  # One alert of a message.
 
+# `verdict` says why the notice is false. `case` is the alert's latest incident, or its first one.
+FalseNotice = collections.namedtuple("FalseNotice", "verdict case notice")
+FALSE_RESOLUTION = "resolution during the incident"
+
 
 class Side:
     """What the receivers of one side accepted, by alert and by group."""
@@ -242,12 +246,11 @@ class Case:
     def count_noise(self, own, other):
         """Returns this incident's share of the figures that depend on timing, and are therefore
         comparable only as totals. An "ignored ack" is an escalation more than 3 s after an
-        acknowledgement. A "false resolution" is one that is sent while the incident lasts.
+        acknowledgement.
         """
         pages, others = self.pages(own), self.pages(other)
         acks = self.times(own, "acknowledged", self.start, self.end, "ack")
         steps = self.times(own, "firing", self.start, self.end, "manager")
-        resolutions = self.times(own, "resolved", pages[0], self.end) if pages else []
         # A network fault can keep the acknowledgement from the replica that escalates.
         cuts = [op[:2] for op in self.schedule.operations if op.kind in NETWORK_FAULTS]
         ignores_ack = (
@@ -263,26 +266,80 @@ class Case:
             "paged": bool(pages),
             "paged alone": bool(pages and not others),
             "ignored acks": bool(ignores_ack),
-            "false resolutions": sum(self.last(own, t).status == "firing" for t in resolutions),
         }
 
 
-def count_false_pages(schedule, subject, channel, side):
-    """Counts how often the receiver was newly notified of the alert while it was not active, or
-    had been muted for a while.
+def find_false_notices(schedule, subject, channel, side):
+    """Yields a FalseNotice for each change of the alert's status at a receiver that contradicts the
+    schedule: a page while the alert was not active or had been muted for a while, or a resolution
+    of an incident that had been paged and still lasted.
     """
-    notices = side.notices[channel, subject.labels["id"]]
-    tolerance = schedule.timers.group_interval + subject.slack
+    cases = [Case(schedule, subject, channel, *incident) for incident in subject.incidents]
+    cases = cases or [Case(schedule, subject, channel, schedule.seconds, schedule.seconds)]
+    tolerance = cases[0].tolerance
     active = [(start, end + subject.linger + tolerance) for start, end in subject.incidents]
-    muted = [(start + tolerance, end - 1) for start, end in schedule.mutes(subject, channel)]
-    news = [
-        now.time
-        for before, now in zip([None, *notices], notices)
-        if now.status == "firing" and not (before and before.status == "firing")
-    ]
-    return sum(
-        not overlaps(active, moment, moment) or overlaps(muted, moment, moment) for moment in news
-    )
+    muted = [(start + tolerance, end - 1) for start, end in cases[0].mutes]
+
+    previous = Notice(float("-inf"), "resolved", None)
+    for notice in side.notices[channel, subject.labels["id"]]:
+        case = next((c for c in reversed(cases) if c.start <= notice.time), cases[0])
+        change = previous.status, notice.status
+        if change == ("resolved", "firing") and not overlaps(active, notice.time, notice.time):
+            yield FalseNotice("page outside an incident", case, notice)
+        elif change == ("resolved", "firing") and overlaps(muted, notice.time, notice.time):
+            yield FalseNotice("page while muted", case, notice)
+        elif change == ("firing", "resolved") and case.start <= previous.time:
+            if notice.time <= case.end:
+                yield FalseNotice(FALSE_RESOLUTION, case, notice)
+        previous = notice
+
+
+def judge_false_notices(schedule, own, other):
+    """Returns the figures for the false notices of `own`, and a list of those that it sent alone.
+
+    The sides flush at different moments. A notice is therefore matched by one of `other` that has
+    the same verdict for the same incident and integration. Each matches only once.
+    """
+    counts, unmatched = collections.Counter(), []
+    for subject in schedule.alerts:
+        for channel in (channel for channel, label in CHANNELS.items() if label in subject.labels):
+            available = collections.Counter(
+                (found.verdict, found.case.start)
+                for found in find_false_notices(schedule, subject, channel, other)
+            )
+            for found in find_false_notices(schedule, subject, channel, own):
+                figure = "false resolutions" if found.verdict == FALSE_RESOLUTION else "false pages"
+                counts[figure] += 1
+                available[found.verdict, found.case.start] -= 1
+                if available[found.verdict, found.case.start] < 0:
+                    counts[f"{figure} alone"] += 1
+                    unmatched.append(found)
+    return counts, unmatched
+
+
+def kind_of(found):
+    """Returns the verdict of a FalseNotice with its circumstances, by which a report groups it.
+    These show where to look, and are not necessarily the cause.
+    """
+    schedule, subject, notice = found.case.schedule, found.case.subject, found.notice
+    circumstances = [found.verdict]
+    if found.verdict == FALSE_RESOLUTION and overlaps(found.case.mutes, notice.time, notice.time):
+        circumstances.append("muted")
+    for node, error in schedule.clocks.items():
+        whose = "the sending replica's" if node == notice.node else "another replica's"
+        circumstances.append(f"{whose} clock is {'ahead' if error > 0 else 'behind'}")
+
+    since = notice.time - schedule.lifetime - found.case.tolerance
+    recent = {op.kind for op in schedule.operations if overlaps([op[:2]], since, notice.time)}
+    for name, kinds in (
+        ("failed scrapes", {"blind"} if subject.source == "rule" else set()),
+        ("a restart or pause", {*NODE_FAULTS, *ROLLING, "scale"}),
+        ("a network fault", set(NETWORK_FAULTS)),
+    ):
+        if recent & kinds:
+            circumstances.append(f"after {name}")
+            break
+    return ", ".join(circumstances)
 
 
 def count_duplicates(schedule, side):
@@ -339,7 +396,6 @@ def judge(schedule, own, other):
     failures = {}
     for subject in schedule.alerts:
         for channel in (channel for channel, label in CHANNELS.items() if label in subject.labels):
-            counts["false pages"] += count_false_pages(schedule, subject, channel, own)
             for case in (
                 Case(schedule, subject, channel, *incident) for incident in subject.incidents
             ):
@@ -438,11 +494,11 @@ def check_missed(schedule, subject, pages, missed):
             yield f"{name} has no outcome from {start}"
 
 
-def describe(verdict, case, sides):
-    """Returns the lines of a timeline around a failure."""
+def describe(verdict, case, sides, moment=0):
+    """Returns the lines of a timeline around an incident. It reaches at least to `moment`."""
     schedule, subject = case.schedule, case.subject
     since = case.start - 2 * schedule.lifetime
-    until = case.end + 2 * schedule.lifetime + case.tolerance
+    until = max(case.end + 2 * schedule.lifetime, moment) + case.tolerance
 
     def periods(what, spans):
         return [f"{what} {start}-{end}" for start, end in spans if end >= since and start <= until]

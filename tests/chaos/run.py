@@ -4,7 +4,8 @@ Prometheus, and judges both sides alike.
 
 A seed in which tocsin is worse than upstream runs again with its operations two seconds later.
 The exit status is 0 unless an incident fails both times, tocsin crashes or reports a wrong outcome,
-or a run cannot be carried out. All other figures come from the first run.
+or a run cannot be carried out. All other figures come from the first run. Each false page or
+resolution that upstream did not send is printed with its incident, but does not fail the seed.
 
 With --routine, both sides run tocsin, and one goes through routine changes. Any difference fails.
 docs/developers/internals/testing.md describes the test.
@@ -27,7 +28,7 @@ from pathlib import Path
 import routine
 import workload
 from cluster import SetupError, require
-from judge import FAILURES, Side, check_outcomes, describe, judge
+from judge import FAILURES, Side, check_outcomes, describe, judge, judge_false_notices, kind_of
 from schedule import KINDS, TIMERS, Operation, Schedule
 
 PLAYER = Path(__file__).resolve().with_name("player.py")
@@ -41,7 +42,9 @@ FIGURES = (
     "merged",
     "ignored acks",
     "false pages",
+    "false pages alone",
     "false resolutions",
+    "false resolutions alone",
     "duplicates",
     "outcomes checked",
     "wrong outcomes",
@@ -50,7 +53,8 @@ FIGURES = (
 # Starting a cluster takes most of the CPU time, so the seeds start some seconds apart.
 START_LOCK, START_SECONDS = threading.Lock(), 6
 
-Result = collections.namedtuple("Result", "schedule own upstream confirmed")
+# `own` and `upstream` have the figures of each side, and `kinds` those of its false notices by kind.
+Result = collections.namedtuple("Result", "schedule own upstream confirmed kinds")
 
 
 def programs_by_side(opt):
@@ -148,15 +152,24 @@ def run_seed(opt, seed):
         print(f"seed {seed}: error: {error}", flush=True)
         return None
 
+    own_figures, own_false = judge_false_notices(schedule, *sides.values())
+    upstream_figures, upstream_false = judge_false_notices(schedule, *reversed(sides.values()))
+    own.update(own_figures)
+    upstream.update(upstream_figures)
+
     lines = [f"seed {seed}: {schedule}"]
     for side, counts in zip(sides, (own, upstream)):
         lines.append(f"  {side:9}" + ", ".join(f"{counts[name]} {name}" for name in FIGURES))
     for (verdict, *_), case in confirmed.items():
         lines += describe(verdict, case, sides)
+    for found in own_false:
+        title = f"{kind_of(found)}, at {found.notice.time:.0f}"
+        lines += describe(title, found.case, sides, found.notice.time)
     lines += [f"  wrong outcome: {text}" for text in wrong]
     lines += [f"  crash: {report}" for report in schedule.crashes]
     print("\n".join(lines), flush=True)
-    return Result(schedule, own, upstream, confirmed)
+    kinds = [collections.Counter(map(kind_of, found)) for found in (own_false, upstream_false)]
+    return Result(schedule, own, upstream, confirmed, kinds)
 
 
 def run_routine_seed(opt, seed):
@@ -197,6 +210,14 @@ def print_table(title, side, results):
         print(f"| {name.capitalize()} | {own:,} | {upstream:,} |")
     confirmed = sum(len(result.confirmed) for result in results)
     print(f"| Failed again when repeated | {confirmed} | Not repeated |")
+
+
+def print_kinds(side, results):
+    """Prints a Markdown table of the false notices that only one side sent, most frequent first."""
+    own, upstream = (sum((r.kinds[n] for r in results), collections.Counter()) for n in (0, 1))
+    print(f"\n| Sent by one side alone | {side} | Alertmanager and Prometheus |\n|---|--:|--:|")
+    for kind in sorted(own | upstream, key=lambda kind: (-own[kind], -upstream[kind], kind)):
+        print(f"| {kind.capitalize()} | {own[kind]:,} | {upstream[kind]:,} |")
 
 
 def parse_seeds(text):
@@ -259,8 +280,9 @@ def run_faults(opt):
         results = list(filter(None, pool.map(lambda seed: run_seed(opt, seed), opt.seeds)))
 
     side, _ = programs_by_side(opt)
-    print_table("Correct clocks", side, [r for r in results if not r.schedule.clocks])
-    print_table("One wrong clock", side, [r for r in results if r.schedule.clocks])
+    print_table("All seeds", side, results)
+    print_table("Those with one wrong clock", side, [r for r in results if r.schedule.clocks])
+    print_kinds(side, results)
 
     # A seed passes if at least one incident was judged, no failure recurred in the second run, and
     # no replica crashed or reported a wrong outcome.

@@ -1,0 +1,44 @@
+"""Tests how the judge of tests/chaos compares the false notifications of two clusters."""
+
+import sys
+
+import pytest
+
+from harness import ROOT
+
+sys.path.append(ROOT + "/tests/chaos")
+from judge import Side, judge_false_notices  # noqa: E402
+from schedule import Alert, Schedule  # noqa: E402
+
+CORRECT = "firing 11, resolved 42, firing 101, resolved 142"
+
+
+def side(history):
+    """Returns a Side whose pager got the statuses and times of a text such as CORRECT."""
+    notices = (notice.split() for notice in history.split(","))
+    return Side([(int(time), "pager", 0, "g", {"a": status}) for status, time in notices])
+
+
+@pytest.mark.parametrize(
+    "own, other, sent_alone",
+    [
+        (CORRECT, CORRECT, []),
+        ("firing 11, resolved 42, firing 70, firing 80", CORRECT, [70]),
+        ("firing 11, resolved 42, firing 70", "firing 11, resolved 44, firing 75", []),
+        ("firing 11, resolved 20, firing 25", CORRECT, [20]),
+        # The totals are equal, but the incidents differ.
+        ("firing 11, resolved 20, firing 25", "firing 101, resolved 120", [20]),
+        ("firing 11, resolved 20, firing 25, resolved 30", "firing 11, resolved 22", [30]),
+        # A late resolution of the first incident is not a false one of the second.
+        ("firing 11, resolved 102, firing 107", CORRECT, []),
+        ("firing 130", CORRECT, [130]),
+    ],
+)
+def test_each_false_notification_needs_its_own_counterpart(own, other, sent_alone):
+    schedule = Schedule(seed=1, timers="short", seconds=270, without=[], attempt=0)
+    alert = Alert(dict(id="a", group="g"), "client", 0, 0, 7, False)
+    alert.incidents, alert.silences = [(10, 40), (100, 140)], [(110, 135)]
+    schedule.alerts = [alert]
+
+    _, unmatched = judge_false_notices(schedule, side(own), side(other))
+    assert [found.notice.time for found in unmatched] == sent_alone
