@@ -6,10 +6,12 @@
 corpus/NAME/ holds hand-written seeds and inputs that once failed, one in each file.
 corpus/NAME.txt holds a small set of inputs that reaches the code which the last search reached.
 It has one percent-encoded input on each line.
+seeds.py derives further inputs from the recorded cases and the example files.
 
 A search is not repeatable even with a fixed seed, because libFuzzer learns from compared values,
 including addresses. The tests therefore only replay. A search runs for TOCSIN_SECONDS (default
-600), and updates corpus/NAME.txt afterwards if TOCSIN_KEEP is set.
+600), and continues from the inputs that earlier ones left in the build directory. It updates
+corpus/NAME.txt afterwards if TOCSIN_KEEP is set.
 """
 
 import os
@@ -18,6 +20,8 @@ import subprocess
 import sys
 import tempfile
 import urllib.parse
+
+from seeds import seeds_of
 
 KEPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "corpus")
 INPUT_BYTES_MAX, FILE_BYTES_MAX = 600, 24000
@@ -36,6 +40,15 @@ def input_directories(name):
                 with open(os.path.join(unpacked, f"line-{number}"), "wb") as f:
                     f.write(urllib.parse.unquote_to_bytes(line.rstrip("\n")))
     return [unpacked] + ([by_hand] if os.path.isdir(by_hand) else [])
+
+
+def seed_directory(name):
+    """Returns a new directory that holds the inputs from seeds.py as files."""
+    directory = tempfile.mkdtemp()
+    for number, seed in enumerate(seeds_of(name), 1):
+        with open(os.path.join(directory, f"seed-{number}"), "wb") as f:
+            f.write(seed)
+    return directory
 
 
 def keep(program, found):
@@ -91,7 +104,7 @@ def main(action, program):
 
     with tempfile.TemporaryDirectory() as tempfile.tempdir:
         status = subprocess.run(
-            [program, *options, *input_directories(name)], check=False
+            [program, *options, *input_directories(name), seed_directory(name)], check=False
         ).returncode
         if status == 0 and action == "search" and os.environ.get("TOCSIN_KEEP"):
             keep(program, found)
