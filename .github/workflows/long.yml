@@ -7,6 +7,7 @@ on:
   workflow_dispatch:
 
 permissions:
+  actions: read # The fuzz jobs download the corpus of an earlier run.
   contents: read
 
 env:
@@ -31,7 +32,7 @@ jobs:
         - {part: fuzz-a-n, tests: "^[a-n].*[.]search$"}
         - {part: fuzz-o-z, tests: "^[^a-n].*[.]search$"}
     container:
-      image: debian:12
+      image: debian:13
       options: --init --privileged # Some tests create namespaces and mounts.
     steps:
     - name: Install Git, and systemd for the check of the unit
@@ -47,9 +48,43 @@ jobs:
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
         init-shell: none
+    # The corpus is an artifact, because a cache expires after seven days without use.
+    - name: Find the latest corpus
+      id: corpus
+      if: startsWith(matrix.part, 'fuzz')
+      uses: actions/github-script@v8
+      env:
+        NAME: corpus-${{ matrix.part }}
+      with:
+        result-encoding: string
+        script: |
+          const { data } = await github.rest.actions.listArtifactsForRepo({ ...context.repo, name: process.env.NAME });
+          const runs = data.artifacts.filter((artifact) => !artifact.expired).map((artifact) => artifact.workflow_run);
+          const ownRuns = runs.filter((run) => run.head_repository_id === run.repository_id);
+          return ownRuns.length > 0 ? Math.max(...ownRuns.map((run) => run.id)) : "";
+    - uses: actions/download-artifact@v7
+      if: steps.corpus.outputs.result != ''
+      with:
+        name: corpus-${{ matrix.part }}
+        run-id: ${{ steps.corpus.outputs.result }}
+        github-token: ${{ github.token }}
+        path: build
+    - name: Unpack the corpus
+      if: steps.corpus.outputs.result != ''
+      run: tar --extract --file build/corpus.tar.gz
     - run: ./dev test --long "$TESTS"
       env:
         TESTS: ${{ matrix.tests }}
+    - name: Pack the corpus
+      id: pack
+      if: ${{ !cancelled() && startsWith(matrix.part, 'fuzz') }}
+      run: tar --create --gzip --file build/corpus.tar.gz build/fuzz/corpus/*_fuzz
+    - uses: actions/upload-artifact@v6
+      if: ${{ !cancelled() && steps.pack.outcome == 'success' }}
+      with:
+        name: corpus-${{ matrix.part }}
+        path: build/corpus.tar.gz
+        overwrite: true
     - uses: actions/upload-artifact@v6
       if: failure()
       with:
