@@ -1,6 +1,6 @@
 # Build: docker build -f deploy/Dockerfile -t tocsin:0.1.0 .
-# On Debian 12, ./dev release creates the same images without a container engine.
-FROM debian:12-slim AS build
+# ./dev release creates the same images without a container engine.
+FROM debian:13-slim AS build
 WORKDIR /src
 COPY dev ./
 # The result bundles libraries of the base image, which may lack security updates.

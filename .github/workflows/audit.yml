@@ -42,7 +42,7 @@ jobs:
     - name: Check for updates of the bundled packages
       if: steps.latest.outputs.tag != ''
       run: |
-        docker run --rm --volume "$PWD:/src:ro" --workdir /src debian:12 sh -ec '
+        docker run --rm --volume "$PWD:/src:ro" --workdir /src debian:13 sh -ec '
           apt-get update
           apt-get install --yes --no-install-recommends python3
           tools/check_updates.py dist/*.cdx.json'

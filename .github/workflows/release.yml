@@ -23,7 +23,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: debian:12
+      image: debian:13
       options: --init --privileged # The tests of the release create namespaces and mounts.
     steps:
     # The release takes its revision and timestamps from the repository.

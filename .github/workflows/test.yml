@@ -25,7 +25,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: debian:12
+      image: debian:13
       options: --init --privileged # Some tests create namespaces and mounts.
     steps:
     - name: Install Git, and systemd for the check of the unit

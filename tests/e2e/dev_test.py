@@ -33,7 +33,7 @@ def run_dev(directory, system, command):
         stub = output if output.startswith("#!") else f"#!/bin/sh\necho '{output}'\n"
         (directory / program).write_text(stub)
         (directory / program).chmod(0o755)
-    for program in ("dirname", "grep", "mkdir", "sort"):
+    for program in {"dirname", "grep", "mkdir", "sort"} - set(system):
         (directory / program).symlink_to(shutil.which(program))
     script = shutil.copy(os.path.join(ROOT, "dev"), directory)
     env = {"PATH": str(directory), "CC": "", "CXX": ""}
@@ -70,11 +70,21 @@ def test_system_that_has_or_can_install_the_tools_continues(tmp_path, system, fi
 def test_pending_update_stops_a_release_before_the_build(tmp_path):
     """The stub of python3 prints its arguments and fails, as the check for updates would."""
     failing_check = {"python3": '#!/bin/sh\necho "$@"\nexit 1\n', "dpkg": "arm64"}
-    code, out, _ = run_dev(tmp_path, LINUX | TOOLS | failing_check, "release")
+    debian_13 = {"grep": "#!/bin/sh\n"}  # It finds the code name in /etc/os-release.
+    code, out, _ = run_dev(tmp_path, LINUX | TOOLS | debian_13 | failing_check, "release")
     assert code == 1
     assert out.startswith("tools/check_updates.py --installed ")
     assert {"libssl-dev", "busybox"} <= set(out.split())
     assert not (tmp_path / "build").exists()
+
+
+def test_other_systems_build_a_release_on_debian_13(tmp_path):
+    (tmp_path / "tools").mkdir()
+    (tmp_path / "tools/on-debian-13").write_text('#!/bin/sh\necho "$@"\nexit 3\n')
+    (tmp_path / "tools/on-debian-13").chmod(0o755)
+    debian_12 = {"grep": "#!/bin/sh\nexit 1\n"}
+    code, out, _ = run_dev(tmp_path, LINUX | TOOLS | debian_12, "release")
+    assert code == 3 and out.endswith("./dev release\n")
 
 
 ELF_IDENTIFICATION = b"\x7fELF\2\1\1".ljust(16, b"\0")

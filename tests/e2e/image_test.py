@@ -1,5 +1,5 @@
 """Builds deploy/Dockerfile with podman and runs the images. No registry is contacted: a freshly
-bootstrapped Debian replaces debian:12-slim and uses this machine's CA certificates.
+bootstrapped Debian replaces debian:13-slim and uses this machine's CA certificates.
 The layers are cached in build/systems.
 """
 
@@ -22,7 +22,7 @@ from systems_lib import APART, KEPT, System, fresh
 pytestmark = [pytest.mark.release, pytest.mark.long]
 
 NET = "10.213.24"
-BASE = "localhost/debian:12-slim"
+BASE = "localhost/debian:13-slim"
 HOME = os.path.join(KEPT, "podman")
 SETTINGS = {
     "CONTAINERS_STORAGE_CONF": f'[storage]\ndriver = "overlay"\ngraphroot = "{HOME}/layers"\nrunroot = "/run/storage"\n',
@@ -65,7 +65,7 @@ podman = functools.partial(must, "podman")
 @functools.cache
 def builder():
     """Sets up podman and returns the arguments that build the Dockerfile."""
-    debian = fresh("debian_12")
+    debian = fresh("debian_13")
     for variable, text in SETTINGS.items():
         System("/run/").write(variable, text)
         os.environ[variable] = "/run/" + variable

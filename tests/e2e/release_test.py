@@ -154,7 +154,8 @@ def test_bill_of_materials_lists_libraries_and_licenses():
         document = Path(*artifacts("archive", f"{architecture}.cdx.json")).read_bytes()
         parts = {part["name"]: part for part in json.loads(document)["components"]}
         assert f"arch={architecture}" in parts["librdkafka1"]["purl"]
-        assert {"license": {"name": "LGPL-2.1"}} in parts["libc6"]["licenses"]
+        licenses = {entry["license"]["name"] for entry in parts["libc6"]["licenses"]}
+        assert licenses & {"LGPL-2.1", "LGPL-2.1+"}  # Debian 12 and 13 name it differently.
         assert parts["preact"]["licenses"] == [{"license": {"name": "MIT"}}]
         for text in ("libc6", "common-licenses/LGPL-2.1", "npm/preact/LICENSE"):
             assert Path(root, "lib/tocsin/licenses", text).is_file()
@@ -207,7 +208,8 @@ def test_scanner_finds_every_debian_package_of_the_image():
         bill = json.loads(Path(image).with_suffix(".cdx.json").read_bytes())["components"]
         bundled = {p["name"]: p["version"] for p in bill if p["bom-ref"].startswith("pkg:deb/")}
         assert "binary" not in {p["type"] for p in report["artifacts"]}
-        found = {p["name"]: p for p in report["artifacts"] if p["type"] == "deb"}
+        # Syft also reports the source package that some libraries name in an ELF note.
+        found = {p["name"]: p for p in report["artifacts"] if p["foundBy"] == "dpkg-db-cataloger"}
         assert {name: p["version"] for name, p in found.items()} == bundled
         assert found["libc6"]["metadata"]["source"] == "glibc"
         assert "busybox" in found
@@ -408,6 +410,28 @@ def test_archive_works_with_any_c_library(glibc, name_server):
     check_alerting(
         system, "/opt/any name/bin/tocsin", name_server, LD_PRELOAD="/usr/lib/libnss_fatal.so.2"
     )
+
+
+@pytest.mark.skipif(not DIST, reason="a plain build has the libraries of this machine")
+def test_release_needs_no_workaround_for_libmicrohttpd():
+    """The code for versions before 1.0 rejects a folded header. The newer parser joins its lines."""
+    for architecture, root in unpacked().items():
+        bill = json.loads(Path(root, "lib/tocsin/sbom.cdx.json").read_bytes())["components"]
+        assert [part["version"] for part in bill if part["name"] == "debian"] == ["13"]
+
+        port = free_port()
+        argv = [
+            *archive_command(architecture, root + "/bin/tocsin"),
+            f"--config.file={ROOT}/config/alertmanager.yml",
+            f"--web.listen-address=127.0.0.1:{port}",
+            "--cluster.listen-address=",
+        ]
+        server = Process(argv, cwd=scratch())
+        wait_for("readiness", lambda: call(port, "GET", "/-/ready").status == 200, deadline=120)
+        with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
+            connection.sendall(b"GET /-/ready HTTP/1.1\r\nHost: h\r\nX: a\r\n b\r\n\r\n")
+            assert connection.makefile("rb").readline().startswith(b"HTTP/1.1 200 ")
+        assert server.stop(120) == 0
 
 
 def test_archive_works_if_the_runtime_forbids_clone3():

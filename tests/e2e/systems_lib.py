@@ -6,6 +6,7 @@ gets a copy.
 import fcntl
 import glob
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -158,7 +159,8 @@ def bootstrap(name, root):
         f"deb http://{ubuntu_mirror()} {SUITES[name]} main universe\n" if ubuntu else "",
     )
     if not ubuntu:
-        system.write(SOURCES, sources.replace(SUITES["debian_12"], SUITES[name]))
+        host_suite = platform.freedesktop_os_release()["VERSION_CODENAME"]
+        system.write(SOURCES, sources.replace(host_suite, SUITES[name]))
     for path in glob.glob("/etc/apt/apt.conf.d/99*"):
         shutil.copy(path, root + path)
     system.must("apt-get", "clean")
