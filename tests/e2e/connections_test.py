@@ -597,9 +597,11 @@ def test_large_headers_work_or_name_the_limit():
         targets = get_json(server.port, "/api/v1/targets")["data"]["activeTargets"]
         results = {t["scrapePool"]: t["lastError"] or t["health"] for t in targets}
         for name in cases:
-            assert results[name] == "up" if "fits" in name else "limit of" in results[name], str(
-                results
-            )
+            may_fit = name == "request-http1"  # libcurl 7.88 limits requests, and 8.14 does not.
+            if results[name] == "up":
+                assert "fits" in name or may_fit, str(results)
+            else:
+                assert "fits" not in name and "limit of" in results[name], str(results)
         return True
 
     wait_for("the result of every scrape", all_as_expected, deadline=30, every=0.2)

@@ -150,6 +150,13 @@ void http_call_explain(struct http_call_state *state, CURLcode code, struct err 
         err_set(err, ERR_IO,
                 "http2: the server closed the connection, or its response headers exceeded the "
                 "limit of 64 KiB for one header or 128 KiB in total");
+    } else if (code == CURLE_HTTP2 && state->response.head_status == 0) {
+        /* libcurl 8.14 reports oversized headers like any other violation of the protocol. */
+        err_set(err, ERR_IO,
+                "%s; the response headers may have exceeded the limit of 64 KiB for one header or "
+                "128 KiB in total",
+                state->transfer.error_text[0] ? state->transfer.error_text
+                                              : curl_easy_strerror(code));
     } else if (code == CURLE_GOT_NOTHING) {
         err_set_cause(err, ERR_IO, ERR_CAUSE_CLOSED, "EOF");
     } else if (http_call_has_oversized_headers(state, code)) {
