@@ -4,8 +4,8 @@
 usage: tools/analyze.py [PATH...]
 
 Prints each finding and ends with "N passed, N failed", counting files. Unchanged files are not
-analyzed again. A file that cppcheck cannot parse fails, because none of it was checked. One
-construct that cppcheck cannot parse is `a ? (type){ 0 } : b`.
+analyzed again. A file that cppcheck cannot parse fails, because none of it was checked. It cannot
+parse some compound literals, such as that in `a ? (type){ 0 } : b`.
 """
 
 import os
@@ -15,21 +15,27 @@ import sys
 
 from tidy import ROOT, tracked
 
-# cppcheck reads no system headers, so macros that are loops or types are defined here.
-DEFINES = [
-    "_GNU_SOURCE",
-    "__GNUC__",
-    'TOCSIN_VERSION="0"',
-    "json_object_foreach(o,k,v)=while(each(o,&k,&v))",
-    "json_object_keylen_foreach(o,k,n,v)=while(each(o,&k,&n,&v))",
-    *(
-        f"{kind}_{macro}"
-        for kind in ("LIST", "TAILQ")
-        for macro in ("HEAD(n,t)=struct n{struct t*first;}", "ENTRY(t)=struct{struct t*next;}")
-    ),
-]
+DEFINES = ["_GNU_SOURCE", "__GNUC__", 'TOCSIN_VERSION="0"']
+
+# cppcheck reads no system headers, so macros that are loops or types are defined here. They are
+# passed in a file, because version 2.17 splits the value of -D at a semicolon.
+MACROS = """
+#define json_object_foreach(o, k, v) while (each(o, &k, &v))
+#define json_object_keylen_foreach(o, k, n, v) while (each(o, &k, &n, &v))
+#define __VERSION__ "0"
+#define STAILQ_HEAD(n, t) struct n { struct t *first; }
+#define STAILQ_ENTRY(t) struct { struct t *next; }
+#define LIST_FOREACH(v, h, f) for (v = (h)->first; v; v = v->f.next)
+#define STAILQ_FOREACH(v, h, f) for (v = (h)->first; v; v = v->f.next)
+#define LIST_HEAD(n, t) struct n { struct t *first; }
+#define LIST_ENTRY(t) struct { struct t *next; }
+#define TAILQ_HEAD(n, t) struct n { struct t *first; }
+#define TAILQ_ENTRY(t) struct { struct t *next; }
+"""
+
 # Reviewed false positives, as (check, files, reason). An empty `files` applies everywhere.
 EXCUSED = [
+    ("normalCheckLevelMaxBranches", "", "a note that the analysis was not exhaustive"),
     ("readdirCalled", "", "no DIR is shared between threads, and glibc deprecates readdir_r()"),
     ("getpwuidCalled", "cmd/tocsinctl/silence/silence_add_cmd.c", "one thread"),
     (
@@ -39,9 +45,30 @@ EXCUSED = [
     ),
     (
         "uninitvar",
-        "tsdb/block/ulid.c server/runtime/auto_reload.c model/histogram_math.c model/gotime.c",
-        "filled through a pointer",
+        "tsdb/block/ulid.c server/runtime/auto_reload.c model/histogram_math.c model/gotime.c "
+        "api/alertmanager/why.c base/clock.c base/yaml/resolve.c",
+        "filled through a pointer or in a loop",
     ),
+    (
+        "uninitvar",
+        "api/prometheus/response.c base/buf.c base/num_write.c base/wire/varint.c base/yaml/emit.c "
+        "cmd/tocsinctl/metrics/push_cmd.c promql/result_json.c tsdb/block/index/writer.c",
+        "a call in the next argument fills the array",
+    ),
+    ("ctuuninitvar", "io/sandbox/fd_passing.c", "recvmsg() fills it"),
+    ("incorrectStringBooleanError", "", "ASSERT(!text) states why a line is unreachable"),
+    (
+        "incorrectLogicOperator",
+        "base/yaml/bind.c longterm/storeapi/metadata_apis.c template/arguments.c "
+        "template/func_helm.c template/func_number.c",
+        "cppcheck misreads the constant -0x1p63",
+    ),
+    (
+        "arrayIndexOutOfBoundsCond",
+        "alert/builtin.c dispatch/outcome_record.c",
+        "the condition selects the first entries of a longer array",
+    ),
+    ("nullPointerRedundantCheck", "server/prometheus/backtest_service.c", "err_set() is false"),
     ("ctuuninitvar", "base/crypto/hash.c", "only its address is taken"),
     (
         "legacyUninitvar",
@@ -81,6 +108,8 @@ def main():
         sys.exit(77)
     sources = [path for path in tracked(*sys.argv[1:] or ["src"]) if path.endswith((".c", ".cc"))]
     os.makedirs(os.path.join(ROOT, "build", "cppcheck"), exist_ok=True)
+    with open(os.path.join(ROOT, "build/cppcheck/macros.h"), "w", encoding="ascii") as header:
+        header.write(MACROS)
     done = subprocess.run(
         [
             "cppcheck",
@@ -90,6 +119,7 @@ def main():
             "--library=posix",
             "--library=gnu",
             "-Isrc",
+            "--include=build/cppcheck/macros.h",
             *(f"-D{d}" for d in DEFINES),
             "--cppcheck-build-dir=build/cppcheck",
             f"-j{os.environ.get('TOCSIN_JOBS') or os.cpu_count()}",

@@ -268,7 +268,9 @@ static wall_ms refuting_start(const struct alert_reports *set, struct wire_time 
 struct alert_period alert_reports_ack_period(const struct alert_reports *set, struct wire_time now)
 {
     const wall_ms began_at = refuting_start(set, now);
-    return began_at ? (struct alert_period){ .began_at = began_at } : set->incident.period;
+    if (!began_at)
+        return set->incident.period;
+    return (struct alert_period){ .began_at = began_at };
 }
 
 struct alert_route alert_reports_route(const struct alert_reports *set, struct wire_time now,

@@ -74,7 +74,9 @@ mono_ms engine_attach_deadline(const struct alert_engine *engine)
         is_busy |= engine->disk.outstanding[i];
     if (is_busy)
         return MONO_NEVER;
-    return engine->state == ENGINE_STOPPING ? (mono_ms){ 0 } : engine->attach.retry_at;
+    if (engine->state == ENGINE_STOPPING)
+        return (mono_ms){ 0 };
+    return engine->attach.retry_at;
 }
 
 void engine_attach_step(struct alert_engine *engine, struct engine_time now)

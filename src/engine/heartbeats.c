@@ -271,7 +271,8 @@ void engine_heartbeats_configure(struct alert_engine *engine, const struct dispa
     engine->heartbeats.v = count ? mem_alloc_array(count, sizeof *engine->heartbeats.v) : NULL;
     engine->heartbeats.n = count;
     engine->heartbeats.owner = count ? notify_receivers_retain(config->receivers) : NULL;
-    engine->heartbeats.step_at = count ? (mono_ms){ 0 } : MONO_NEVER;
+    const mono_ms at_once = { 0 };
+    engine->heartbeats.step_at = count ? at_once : MONO_NEVER;
 
     for (size_t i = 0; i < count; i++) {
         struct heartbeat *heartbeat = &engine->heartbeats.v[i];

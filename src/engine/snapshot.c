@@ -341,5 +341,6 @@ void engine_snapshot_job_done(struct alert_engine *engine, struct engine_time no
 
 mono_ms engine_snapshot_deadline(const struct alert_engine *engine)
 {
-    return has_work(engine) ? (mono_ms){ 0 } : MONO_NEVER;
+    const mono_ms at_once = { 0 };
+    return has_work(engine) ? at_once : MONO_NEVER;
 }

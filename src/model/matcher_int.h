@@ -22,8 +22,10 @@ MUST_CHECK bool matcher_list_add(struct matcher_list *list, enum match_op op, st
  * caller may only release the list. */
 typedef bool matcher_parser(struct matcher_list *list, struct str text, bool single,
                             struct err *err);
-MUST_CHECK matcher_parser matchers_parse_classic;
-MUST_CHECK matcher_parser matchers_parse_utf8;
+MUST_CHECK bool matchers_parse_classic(struct matcher_list *list, struct str text, bool single,
+                                       struct err *err);
+MUST_CHECK bool matchers_parse_utf8(struct matcher_list *list, struct str text, bool single,
+                                    struct err *err);
 
 /* Reads the longest operator that text starts with into *op. Returns its length in bytes, or 0 if
  * text does not start with an operator. */

@@ -85,8 +85,9 @@ static void end_own_series(struct rule_eval *eval, struct leftovers *leftovers, 
     if (ok) {
         for (size_t i = 0; i < elements.n; i++) {
             const struct labels labels = rule_recorded_labels(eval, &elements.v[i]);
+            series_ref ref = 0;
             if (int_map64_get(&leftovers->keys, key_of(eval, labels)))
-                append_sample(appender, &(series_ref){ 0 }, &labels, eval->query_ms, stale_nan());
+                append_sample(appender, &ref, &labels, eval->query_ms, stale_nan());
         }
         ok = append_commit(appender, &err);
     }

@@ -301,9 +301,11 @@ static void mark_ended_series(const struct restart_staleness *staleness, struct 
         storage_appender(staleness->storage, &options, &appender, &ignored)) {
         set->may_reuse = true;
         struct series *series;
-        while (series_set_next(set, &series, &ignored) && series)
+        while (series_set_next(set, &series, &ignored) && series) {
+            series_ref ref = 0;
             if (has_ended_before(&search, series, time))
-                append_sample(appender, &(series_ref){ 0 }, &series->labels, time, stale_nan());
+                append_sample(appender, &ref, &series->labels, time, stale_nan());
+        }
         (void)!append_commit(appender, &ignored);
     }
 

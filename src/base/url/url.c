@@ -471,7 +471,8 @@ void http_url_resolve(struct arena *arena, const struct http_url *base, const st
 
     /* Dot segments are removed from the escaped path, where "%2F" does not separate segments. */
     struct err ignored;
-    struct str path = merge_paths(arena, self_contained ? &(struct http_url){ 0 } : base, ref);
+    const struct http_url no_base = { 0 };
+    struct str path = merge_paths(arena, self_contained ? &no_base : base, ref);
     bool decoded = decode_path(arena, url_remove_dot_segments(arena, path), &target, &ignored);
     ASSERT(decoded);
     *out = target;

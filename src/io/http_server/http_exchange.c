@@ -804,8 +804,8 @@ static void set_corked(struct exchange *exchange, bool on)
         return;
     exchange->stream.corked = on;
     setsockopt(exchange->conn->fd, IPPROTO_TCP, TCP_CORK, &(int){ on }, sizeof(int));
-    setsockopt(exchange->conn->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT,
-               &(int){ on ? CORKED_BYTES : UNSENT_BYTES }, sizeof(int));
+    const int unsent_bytes = on ? CORKED_BYTES : UNSENT_BYTES;
+    setsockopt(exchange->conn->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent_bytes, sizeof(int));
 }
 
 /* Copies the next bytes of a streamed body into libmicrohttpd's buffer. */

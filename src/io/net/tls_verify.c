@@ -302,8 +302,9 @@ static const char *certificate_fault(struct search *search, X509 *cert)
 
     /* X509_cmp_time() returns 0 for a malformed time, and -1 for an equal one. The validity period
      * includes its last second (RFC 5280, section 4.1.2.5). */
+    time_t previous_second = search->now - 1;
     if (X509_cmp_time(X509_get0_notBefore(cert), &search->now) >= 0 ||
-        X509_cmp_time(X509_get0_notAfter(cert), &(time_t){ search->now - 1 }) <= 0)
+        X509_cmp_time(X509_get0_notAfter(cert), &previous_second) <= 0)
         return "certificate has expired or is not yet valid";
 
     /* All bits are set if the extension is absent. */

@@ -87,8 +87,8 @@ static bool write_namespaces(struct api_rules *rules, bool *has_changed, struct 
     /* Write them all, and keep only those that failed in the list. */
     size_t failed = 0;
     for (size_t i = 0; i < rules->unwritten_count; i++) {
-        if (write_namespace(rules, buf_view(&rules->unwritten[i]),
-                            failed ? &(struct err){ 0 } : err))
+        struct err later_error = { 0 };
+        if (write_namespace(rules, buf_view(&rules->unwritten[i]), failed ? &later_error : err))
             buf_deinit(&rules->unwritten[i]);
         else
             rules->unwritten[failed++] = rules->unwritten[i];
