@@ -23,7 +23,7 @@ from harness import (
 
 DEPLOY = os.path.join(ROOT, "deploy")
 KUBERNETES = os.path.join(DEPLOY, "kubernetes")
-IMAGE_BYTES_MAX = 36_000_000  # Two thirds are shared libraries.
+IMAGE_BYTES_MAX = 43_000_000  # Most of it is the shared libraries of Debian 13.
 
 
 @functools.cache
