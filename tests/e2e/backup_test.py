@@ -241,8 +241,7 @@ def test_old_backup_pages_only_for_alerts_that_are_reported_again():
     server.kill()
 
     clock.skew(3600)
-    env = {**clock.env, "ASAN_OPTIONS": "verify_asan_link_order=0"}
-    restored = Server(config.replace("1m", "1s"), restore(path), env=env)
+    restored = Server(config.replace("1m", "1s"), restore(path), env=clock.env)
     post_alerts(restored.port, alert("New"))
     wait_for("a repeat", lambda: len(sink.bodies()) >= 4, deadline=DEADLINE)
     assert {body["groupLabels"]["alertname"] for body in sink.bodies()[2:]} == {"New"}

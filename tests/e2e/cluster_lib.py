@@ -38,7 +38,11 @@ class Clock:
     """An adjustable clock for a process that is started with `env`."""
 
     def __init__(self):
-        self.env = {"LD_PRELOAD": preload_library("skewed_clock"), "SKEW_FILE": scratch() + "/skew"}
+        self.env = {
+            "LD_PRELOAD": preload_library("skewed_clock"),
+            "SKEW_FILE": scratch() + "/skew",
+            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
+        }
         self.skew(0)
 
     def skew(self, seconds):
