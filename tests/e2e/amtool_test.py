@@ -350,7 +350,7 @@ NEWER = {
         1,
         "[400] postSilencesBadRequest  invalid silence: matcher set 0: at least one matcher must not match the empty string",
     ),
-    ("silence", "expire", UNKNOWN): (1, "(status 404)"),
+    ("silence", "expire", UNKNOWN): (1, "404"),
 }
 READS_THE_DUMP = (
     "config",

@@ -341,6 +341,8 @@ class Session:
             env={"HOME": self.directory, "TZ": "UTC", "USER": "tester"},
             cwd=self.directory,
         )
+        # amtool 0.28 logs its warnings about matchers to stdout.
+        out = re.sub(r"^time=\S+ level=WARN source=parse\.go.*\n", "", out, flags=re.M)
         if line.startswith("silence add") and code == 0:
             self.ids.append(out.strip())
         return code, self.normal(out, line.startswith("silence update -q")), err
@@ -887,6 +889,7 @@ def test_tocsinctl_warns_once_of_server_version_mismatch():
     assert ctl(s, "alert")[::2] == (0, "")
     if shutil.which("prometheus-alertmanager"):
         old = Server(CONFIG, binary="prometheus-alertmanager")
+        version = get_json(old.port, "/api/v2/status")["versionInfo"]["version"]
         for flags, warnings in (([], 1), (["--no-version-check"], 0)):
             code, _, err = run(
                 [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{old.port}", *flags, "alert"]
@@ -896,7 +899,8 @@ def test_tocsinctl_warns_once_of_server_version_mismatch():
                 and err.count("Warning: ") == warnings
                 and (
                     not warnings
-                    or "runs Alertmanager 0.25.0, and tocsinctl expects Alertmanager 0.35." in err
+                    or f"runs Alertmanager {version}, and tocsinctl expects Alertmanager 0.35."
+                    in err
                 )
             ), err
 

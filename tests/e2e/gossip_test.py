@@ -332,10 +332,8 @@ def test_alertmanager_has_no_queued_or_failed_gossip_messages():
     assert am.metric("alertmanager_cluster_health_score") == 0
     assert am.metric("alertmanager_cluster_failed_peers") == 0
 
-    log = am.output()
-    assert "unknown" not in log.lower() and "level=error" not in log and "[ERR]" not in log, log[
-        -2000:
-    ]
+    log = am.output().lower().replace("tags=unknown", "")  # Version 0.28 logs its build tags.
+    assert "unknown" not in log and "level=error" not in log and "[err]" not in log, log[-2000:]
     assert peer.p.poll() is None
 
 

@@ -59,6 +59,8 @@ class Authority:
             self.crt,
             "-subj",
             f"/CN={name}",
+            "-addext",
+            "keyUsage=keyCertSign",  # Python 3.13 requires this of an authority.
         )
 
     def issue(self, name, san="DNS:localhost,IP:127.0.0.1", usage=None):

@@ -226,6 +226,12 @@ def wrong_outcomes(found, cases):
     return {name: accepted for name, accepted in found.items() if accepted != cases[name].accepted}
 
 
+@pytest.fixture(autouse=True)
+def current_rules_of_go(monkeypatch):
+    """Debian builds Go programs with the defaults of Go 1.20. Upstream's builds have these."""
+    monkeypatch.setenv("GODEBUG", "x509negativeserial=0,rsa1024min=1")
+
+
 def known_to(program, cases):
     """Returns the cases whose rules exist in the Go version that built the program."""
     _, out, err = run([program, "--version"])

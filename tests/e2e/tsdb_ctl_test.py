@@ -113,6 +113,8 @@ def test_tsdb_analyze_counts_match_promtool():
             [normal(s) for s in re.split(r"\n\n", out)]
             for out in (promtool(*words, theirs), ctl(*words, theirs))
         )
+        if all(line[0] == "0" for line in want[len(got) - 1][1:]):
+            got.pop()  # Without --match, promtool 2.53 counts no series for any metric name.
         if words == ["analyze", "--limit=100"]:
             assert want[: len(got)] == got, (want, got)
         else:  # promtool lists equal counts in any order, and truncates the list among them.

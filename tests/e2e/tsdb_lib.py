@@ -94,7 +94,11 @@ class SmallDisk(Process):
 
 
 def promtool(*words):
-    done = subprocess.run(["promtool", "tsdb", *words], capture_output=True, text=True, timeout=120)
+    directory = scratch()
+    os.mkdir(directory + "/data")  # Version 2.53 needs this directory for its temporary files.
+    done = subprocess.run(
+        ["promtool", "tsdb", *words], cwd=directory, capture_output=True, text=True, timeout=120
+    )
     assert done.returncode == 0, (words, done.stderr[-2000:])
     return done.stdout
 
