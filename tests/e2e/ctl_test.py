@@ -19,6 +19,7 @@ import time
 
 import pytest
 
+from access_lib import SECRET
 from harness import (
     TOCSINCTL,
     Server,
@@ -907,20 +908,8 @@ def test_tocsinctl_warns_once_of_server_version_mismatch():
 
 def test_tocsinctl_password_in_both_file_and_url_is_rejected():
     directory = scratch()
-    made = subprocess.run(
-        [
-            "python3",
-            "-c",
-            "import crypt; print(crypt.crypt('secret', '$2b$04$' + 'abcdefghijklmnopqrstuu'))",
-        ],
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    if made.returncode != 0 or not made.stdout.startswith("$2b$"):
-        pytest.skip("no bcrypt in crypt()")
     with open(os.path.join(directory, "web.yml"), "w", encoding="utf-8") as f:
-        f.write(f"basic_auth_users:\n  ann: {made.stdout.strip()}\n")
+        f.write(f"basic_auth_users:\n  ann: {SECRET}\n")
     with open(os.path.join(directory, "http.yml"), "w", encoding="utf-8") as f:
         f.write("basic_auth: {username: ann, password: secret}\n")
     server = Server(CONFIG, extra=[f"--web.config.file={directory}/web.yml"], wait=False)

@@ -412,12 +412,15 @@ def test_archive_works_with_any_c_library(glibc, name_server):
     )
 
 
-@pytest.mark.skipif(not DIST, reason="a plain build has the libraries of this machine")
 def test_release_needs_no_workaround_for_libmicrohttpd():
-    """The code for versions before 1.0 rejects a folded header. The newer parser joins its lines."""
+    """The code for versions before 1.0 rejects a folded header, and the newer parser joins its
+    lines. Only a plain build on Debian 12 may have the former.
+    """
+    debian = "13" if DIST else platform.freedesktop_os_release()["VERSION_ID"]
+    status = b"400" if debian == "12" else b"200"
     for architecture, root in unpacked().items():
         bill = json.loads(Path(root, "lib/tocsin/sbom.cdx.json").read_bytes())["components"]
-        assert [part["version"] for part in bill if part["name"] == "debian"] == ["13"]
+        assert [part["version"] for part in bill if part["name"] == "debian"] == [debian]
 
         port = free_port()
         argv = [
@@ -430,7 +433,7 @@ def test_release_needs_no_workaround_for_libmicrohttpd():
         wait_for("readiness", lambda: call(port, "GET", "/-/ready").status == 200, deadline=120)
         with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
             connection.sendall(b"GET /-/ready HTTP/1.1\r\nHost: h\r\nX: a\r\n b\r\n\r\n")
-            assert connection.makefile("rb").readline().startswith(b"HTTP/1.1 200 ")
+            assert connection.makefile("rb").readline().split()[1] == status
         assert server.stop(120) == 0
 
 

@@ -29,7 +29,8 @@ pytestmark = pytest.mark.release
 
 # The unit names this path, but the fake systemctl starts the unpacked program.
 PEER = "/usr/bin/prometheus-alertmanager"
-UNIT = os.path.join(PEERS, "root/lib/systemd/system/prometheus-alertmanager.service")
+UNITS = "usr/lib" if os.path.isdir(PEERS + "/root/usr/lib/systemd") else "lib"  # Debian 13 or 12.
+UNIT = f"{PEERS}/root/{UNITS}/systemd/system/prometheus-alertmanager.service"
 SYSTEMCTL = r"""#!/bin/bash
 STATE=$(dirname "$0")
 unit() { cat UNIT /etc/systemd/system/prometheus-alertmanager.service.d/*.conf 2>/dev/null; }
