@@ -265,8 +265,12 @@ def test_size_of_a_scrape_follows_the_memory_limit():
     config = CONFIG % job(
         "large", [f"127.0.0.1:{exporter.port}"], "scrape_interval: 15s\n  scrape_timeout: 15s\n  "
     )
+    # ASan would keep the buffers that the page has outgrown, and the server measures those too.
+    env = {"ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"}
     small, large = (
-        Server(config, extra=["--storage.tsdb.path=" + scratch(), "--memory.limit=" + limit])
+        Server(
+            config, extra=["--storage.tsdb.path=" + scratch(), "--memory.limit=" + limit], env=env
+        )
         for limit in ("256MB", "1GB")
     )
     wait_for("the sample", lambda: value(large, "sum by (job) (a)") == {"large": 1}, deadline=90)
