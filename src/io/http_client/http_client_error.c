@@ -161,8 +161,8 @@ void http_call_explain(struct http_call_state *state, CURLcode code, struct err 
         err_set_cause(err, ERR_IO, ERR_CAUSE_CLOSED, "EOF");
     } else if (http_call_has_oversized_headers(state, code)) {
         err_set(err, ERR_LIMIT,
-                "net/http: server response headers exceeded the limit of 100 KiB for one header or "
-                "300 KiB in total; aborted");
+                "net/http: server response headers exceeded the limit of 100 KiB for one header, "
+                "300 KiB in total or 5000 headers; aborted");
     } else if (is_buffer_exceeded(code)) {
         err_set(err, ERR_LIMIT, "the URL and headers of the request exceed the limit of 1 MiB");
     } else if (code == CURLE_RECV_ERROR) {
