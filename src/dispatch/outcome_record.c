@@ -327,11 +327,15 @@ bool incident_from_event(const struct history_event *event, struct arena *arena,
 /* ---- Merging ---- */
 
 /* Returns true if a is an earlier incident than b. The first report of b counts too, because a
- * client can give the same start to all of its incidents. */
+ * client can give the same start to all of its incidents. If b was notified before that report, it
+ * is a replica's late view of an incident that existed by then. */
 static bool precedes(const struct incident_record *a, const struct incident_record *b)
 {
-    if (a->ended_at)
-        return a->ended_at < max_i64(b->began_at, b->reported_at);
+    if (a->ended_at) {
+        const wall_ms notified_at = incident_notified_at(b);
+        const wall_ms seen_at = notified_at ? min_i64(notified_at, b->reported_at) : b->reported_at;
+        return a->ended_at < max_i64(b->began_at, seen_at);
+    }
 
     wall_ms last_seen_at = max_i64(a->began_at, a->reported_at);
     for (size_t i = 0; i < a->deliveries_count; i++)
@@ -395,6 +399,20 @@ static void merge_delivery(struct incident_set *set, struct incident_record *rec
         delivery->error = arena_str(set->arena, str_c(other->error)).p;
 }
 
+static void merge_record(struct incident_set *set, struct incident_record *merged,
+                         const struct incident_record *record)
+{
+    merged->began_at = min_i64(merged->began_at, record->began_at);
+    merged->is_firing |= record->is_firing;
+    merged->ended_at = merged->is_firing ? 0 : max_i64(merged->ended_at, record->ended_at);
+    if (record->reported_at && (!merged->reported_at || record->reported_at < merged->reported_at))
+        merged->reported_at = record->reported_at;
+    if (record->gap < merged->gap)
+        merged->gap = record->gap;
+    for (size_t i = 0; i < record->deliveries_count; i++)
+        merge_delivery(set, merged, &record->deliveries[i]);
+}
+
 void incident_set_add(struct incident_set *set, const struct incident_record *record)
 {
     struct incident_record *latest = map64_get(&set->latest, record->fp);
@@ -412,15 +430,13 @@ void incident_set_add(struct incident_set *set, const struct incident_record *re
         map64_put(&set->latest, record->fp, latest);
     }
 
-    merged->began_at = min_i64(merged->began_at, record->began_at);
-    merged->is_firing |= record->is_firing;
-    merged->ended_at = merged->is_firing ? 0 : max_i64(merged->ended_at, record->ended_at);
-    if (record->reported_at && (!merged->reported_at || record->reported_at < merged->reported_at))
-        merged->reported_at = record->reported_at;
-    if (record->gap < merged->gap)
-        merged->gap = record->gap;
-    for (size_t i = 0; i < record->deliveries_count; i++)
-        merge_delivery(set, merged, &record->deliveries[i]);
+    merge_record(set, merged, record);
+
+    /* An earlier start or notification can show that the previous record has the same incident. */
+    while (merged->older && !precedes(merged->older, merged)) {
+        merge_record(set, merged, merged->older);
+        merged->older = merged->older->older;
+    }
 }
 
 void incident_set_add_event(struct incident_set *set, const struct history_event *event,

@@ -99,6 +99,63 @@ static wall_ms unix_ms_at(const char *time)
     return wire_time_to_ms(wall_at(time));
 }
 
+/* ---- Merging ---- */
+
+/* Merges records of one alert in the given order, and returns the number of incidents. */
+static size_t count_incidents(const struct incident_record *records, size_t count)
+{
+    struct arena arena;
+    struct incident_set set;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    incident_set_init(&set, &arena);
+    for (size_t i = 0; i < count; i++)
+        incident_set_add(&set, &records[i]);
+
+    size_t incidents = 0;
+    for (struct incident_record *found = map64_get(&set.latest, 1); found; found = found->older)
+        incidents++;
+    incident_set_deinit(&set);
+    arena_deinit(&arena);
+    return incidents;
+}
+
+#define NOTIFIED_AT(time)                                                                          \
+    .fp = 1, .deliveries_count = 1, .deliveries = &(struct incident_delivery)                      \
+    {                                                                                              \
+        &pager, REASON_NOTIFIED, .notified_at = (time)                                             \
+    }
+
+static const struct destination_name pager = { .integration = STR_INIT("pager/webhook[0]") };
+
+/* A replica lost its state during the incident, and later learned the true start from a peer. */
+static void record_that_spans_two_others_joins_them(void **state)
+{
+    (void)state;
+    const struct incident_record records[] = {
+        { NOTIFIED_AT(130), .began_at = 100 },
+        { .fp = 1, .began_at = 400 },
+        { .fp = 1, .began_at = 100, .ended_at = 600 },
+    };
+    assert_int_equal(count_incidents(records, 2), 2);
+    assert_int_equal(count_incidents(records, 3), 1);
+}
+
+/* Both records have the same start, and the second was first reported after the first had ended. */
+static void one_notification_does_not_count_for_two_incidents(void **state)
+{
+    (void)state;
+    const struct incident_record one_page[] = {
+        { NOTIFIED_AT(130), .began_at = 100, .reported_at = 100, .ended_at = 500 },
+        { NOTIFIED_AT(130), .began_at = 100, .reported_at = 900, .ended_at = 1500 },
+    };
+    const struct incident_record two_pages[] = {
+        one_page[0],
+        { NOTIFIED_AT(930), .began_at = 100, .reported_at = 900, .ended_at = 1500 },
+    };
+    assert_int_equal(count_incidents(one_page, 2), 1);
+    assert_int_equal(count_incidents(two_pages, 2), 2);
+}
+
 /* ---- One replica ---- */
 
 /* An incident is one firing of an alert. The first is sent three times in its nine hours. The alert
@@ -1219,6 +1276,8 @@ int main(void)
         TEST(incident_keeps_the_text_of_its_first_notification),
         TEST(muted_incident_keeps_its_first_text_unless_notified),
         TEST(text_of_a_long_incident_does_not_expire),
+        cmocka_unit_test(record_that_spans_two_others_joins_them),
+        cmocka_unit_test(one_notification_does_not_count_for_two_incidents),
         TEST(each_notified_incident_counts_once_despite_repeats),
         TEST(notified_outcome_has_its_times_in_history_and_metrics),
         TEST(incident_between_two_flushes_ends_early),
