@@ -277,11 +277,13 @@ def build_tests(mutants):
     targets &= {os.path.basename(path) for path in dependents}
     output_of("ninja", "-C", BUILD, f"-j{JOBS}", *targets)
 
-    return [
-        test
-        for test in list_tests()
-        if "command" in test and b"TOCSIN_MUTANT" in pathlib.Path(test["command"][0]).read_bytes()
-    ]
+    # The first word of each command is tools/cpu-time.
+    tests = [dict(test, command=test["command"][1:]) for test in list_tests() if "command" in test]
+    programs = [(test, pathlib.Path(test["command"][0])) for test in tests]
+    tests = [test for test, p in programs if p.is_file() and b"TOCSIN_MUTANT" in p.read_bytes()]
+    if not tests:
+        sys.exit("no test program contains a mutant")
+    return tests
 
 
 # ---- Running the tests ----
