@@ -102,7 +102,10 @@ def test_ended_incident_has_its_error_severity_and_runbook():
     for matcher, gap in ("n=000", []), ("n=129", ["omitted"]):
         out = ctl(server, "why", matcher)
         events = re.findall(r"^  [\d:]{8}  (\w+)", out, re.MULTILINE)
-        assert events[: 4 + len(gap)] == ["started", "failing", *gap, "notified", "resolved"], out
+        # The note about the gap is from the first attempt too, so either can come first.
+        attempt = sorted(events[1 : 2 + len(gap)])
+        events = [events[0], *attempt, *events[2 + len(gap) : 4 + len(gap)]]
+        assert events == ["started", "failing", *gap, "notified", "resolved"], out
         assert all(text in out for text in ["code 503", "(critical)", *annotations.values()]), out
     row = ctl(server, "history", "--failed", "n=000")
     assert "critical" in row and "after failing since" in row, row
