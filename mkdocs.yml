@@ -91,6 +91,7 @@ nav:
 - For developers:
   - developers/README.md
   - developers/results.md
+  - developers/benchmarks.md
   - developers/protocols.md
   - developers/routes.md
   - Internals:
