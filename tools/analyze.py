@@ -46,7 +46,8 @@ EXCUSED = [
     (
         "uninitvar",
         "tsdb/block/ulid.c server/runtime/auto_reload.c model/histogram_math.c model/gotime.c "
-        "api/alertmanager/why.c base/clock.c base/yaml/resolve.c",
+        "api/alertmanager/why.c base/clock.c base/yaml/resolve.c alert/record.c "
+        "cluster/peer_status.c",
         "filled through a pointer or in a loop",
     ),
     (
@@ -69,11 +70,12 @@ EXCUSED = [
         "the condition selects the first entries of a longer array",
     ),
     ("nullPointerRedundantCheck", "server/prometheus/backtest_service.c", "err_set() is false"),
-    ("ctuuninitvar", "base/crypto/hash.c", "only its address is taken"),
+    ("ctuuninitvar", "base/crypto/hash.c template/html_context.c", "only its address is taken"),
+    ("ctuuninitvar", "tsdb/head/recent.c", "set and read under the same condition"),
     (
         "legacyUninitvar",
-        "io/net/tls_session.c",
-        "takes the member .data for the variable",
+        "io/net/tls_session.c thanos/query_message.c",
+        "takes a member in an initializer for the variable of that name",
     ),
     ("nullPointer ctunullpointer", "gossip/transport_io.c", "a full pool has an oldest"),
     (
