@@ -48,7 +48,7 @@ static void receive_events(struct str bytes)
     history_catch_up_add_peer(catch_up, 1000000, STR("peer"), /*shares_alerts=*/true);
     history_catch_up_receive(catch_up, 1000000, bytes);
     history_catch_up_requested_until(bytes);
-    history_catch_up_respond(h, STR("self"), bytes, &page);
+    history_catch_up_respond(h, 1000000, STR("self"), bytes, &page);
     buf_deinit(&page);
     history_catch_up_free(catch_up);
     history_free(h);

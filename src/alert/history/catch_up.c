@@ -25,6 +25,10 @@
 /* The length of the parts of the downtime. Two replicas record an alert event within this time. */
 #define SLOT_MS 10000
 
+/* A peer whose clock differs by more than this has its own times for the same incidents, so they
+ * would be listed twice. */
+#define CLOCK_SKEW_MAX_MS 30000
+
 struct period {
     wall_ms after, until;
 };
@@ -34,7 +38,8 @@ struct peer {
     struct buf name;
     uint64_t number; /* Counts the joins, from 1. */
     bool shares_alerts, started;
-    wall_ms since; /* The next page starts after this time. */
+    wall_ms since;        /* The next page starts after this time. */
+    wall_ms requested_at; /* When that page was first requested. */
     int attempts;
 };
 
@@ -141,6 +146,8 @@ struct str history_catch_up_request(struct history_catch_up *catch_up, wall_ms n
 
     if (!peer->started)
         peer->since = wanted_since(catch_up, now);
+    if (peer->attempts == 0)
+        peer->requested_at = now;
     peer->started = true;
     peer->attempts++;
 
@@ -200,7 +207,7 @@ wall_ms history_catch_up_requested_until(struct str request)
     return take_request(&request, &number, &since, &alerts) ? alerts.until : 0;
 }
 
-struct str history_catch_up_respond(const struct history *history, struct str self,
+struct str history_catch_up_respond(const struct history *history, wall_ms now, struct str self,
                                     struct str request, struct buf *page)
 {
     struct page_builder builder = { .self = self };
@@ -217,6 +224,8 @@ struct str history_catch_up_respond(const struct history *history, struct str se
                              PAGE_BYTES_MAX);
     varint_write(page, until);
     buf_str(page, buf_view(&builder.events));
+    uvarint_write(page, 0); /* An empty event ends the list. */
+    varint_write(page, now);
     buf_deinit(&builder.events);
     return request; /* Only the name is left. */
 }
@@ -268,6 +277,21 @@ static bool accept_alert_event(void *arg, const struct history_event *event)
     return claim_time(&catch_up->suppliers, reader->peer, event->at);
 }
 
+/* Returns true if the clock reading after the events of a page is far from the period in which the
+ * page was written. A delay only lengthens that period. Earlier versions send no reading. */
+static bool clock_differs(struct str events, wall_ms requested_at, wall_ms now)
+{
+    struct str event;
+    do {
+        if (!uvarint_take_str(&events, &event))
+            return false;
+    } while (event.n);
+
+    wall_ms clock;
+    return varint_take(&events, &clock) &&
+           (clock < requested_at - CLOCK_SKEW_MAX_MS || clock > now + CLOCK_SKEW_MAX_MS);
+}
+
 bool history_catch_up_receive(struct history_catch_up *catch_up, wall_ms now, struct str page)
 {
     struct peer *peer = TAILQ_FIRST(&catch_up->peers);
@@ -277,6 +301,11 @@ bool history_catch_up_receive(struct history_catch_up *catch_up, wall_ms now, st
         return false;
     if (!peer || number != peer->number || since != peer->since || until <= since)
         return false;
+
+    if (clock_differs(page, peer->requested_at, now)) {
+        peer->shares_alerts = false;
+        map64_remove(&catch_up->sharing, str_hash(buf_view(&peer->name), 0));
+    }
 
     struct page_reader reader = { .catch_up = catch_up, .peer = peer, .now = now };
     history_text_reader_init(&reader.texts);

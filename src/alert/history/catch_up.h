@@ -9,6 +9,7 @@
  * this start, and each part of the downtime is taken from a single peer. The record of an
  * incident from the downtime can be written later. Records merge, so any peer may supply those.
  * The texts of the downtime follow the other events of each page, and come from a single peer too.
+ * A peer whose clock differs from the local one supplies none of these.
  *
  * formats/history.md describes the messages. The thread that owns the history calls all
  * functions. */
@@ -46,7 +47,7 @@ wall_ms history_catch_up_requested_until(struct str request);
 
 /* Appends the page that a peer's request asks for. Returns the peer's name, which points into the
  * request, or an empty string if the request is malformed. */
-struct str history_catch_up_respond(const struct history *history, struct str self,
+struct str history_catch_up_respond(const struct history *history, wall_ms now, struct str self,
                                     struct str request, struct buf *page);
 
 /* Inserts the events of a page. Returns false, and changes nothing, if the page is not the response

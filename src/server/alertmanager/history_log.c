@@ -299,7 +299,7 @@ static void send_page(struct history_log *log, wall_ms now, struct str request)
     }
 
     struct buf page = { 0 };
-    const struct str peer = history_catch_up_respond(log->history, log->self, request, &page);
+    const struct str peer = history_catch_up_respond(log->history, now, log->self, request, &page);
 
     /* Events are broadcast only to members. A peer that is not known as one yet would miss those
      * after its last page, so it has to repeat the request. */

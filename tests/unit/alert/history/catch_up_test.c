@@ -40,7 +40,8 @@ static int fetch(struct history_catch_up *catch_up, const struct history *peer, 
     int pages = 0;
     history_catch_up_add_peer(catch_up, NOW, STR("peer"), shares_alerts);
     for (; history_catch_up_request(catch_up, NOW, STR("self"), &request).n; pages++) {
-        assert_str(history_catch_up_respond(peer, STR("peer"), buf_view(&request), &page), "self");
+        assert_str(history_catch_up_respond(peer, NOW, STR("peer"), buf_view(&request), &page),
+                   "self");
         assert_true(history_catch_up_receive(catch_up, NOW, buf_view(&page)));
         assert_false(history_catch_up_receive(catch_up, NOW, buf_view(&page)));
         buf_reset(&request);
@@ -200,7 +201,7 @@ static int count_accepted_firings(struct two_peers peers)
         history_catch_up_add_peer(catch_up, joins_at[i], STR("peer"), /*shares_alerts=*/true);
         assert_true(history_extent(local).is_catching_up);
         history_catch_up_request(catch_up, NOW, STR("self"), &request);
-        history_catch_up_respond(peer, STR("peer"), buf_view(&request), &page);
+        history_catch_up_respond(peer, NOW, STR("peer"), buf_view(&request), &page);
         assert_true(history_catch_up_receive(catch_up, NOW, buf_view(&page)));
         buf_deinit(&request);
         buf_deinit(&page);
@@ -269,8 +270,9 @@ static void truncated_request_gets_no_page(void **state)
     struct buf page = { 0 };
 
     for (size_t varints = 0; varints < 4; varints++)
-        assert_str(history_catch_up_respond(history, STR("self"), str_of("\1\1\1", varints), &page),
-                   "");
+        assert_str(
+            history_catch_up_respond(history, NOW, STR("self"), str_of("\1\1\1", varints), &page),
+            "");
 
     assert_int_equal(page.n, 0);
     history_free(history);
@@ -312,6 +314,65 @@ static void later_record_is_accepted_only_for_an_earlier_incident(void **state)
     }
 }
 
+/* A peer offers a firing and a notification from the downtime, and then broadcasts a record. With a
+ * wrong clock, its times do not match those of the other replicas, so only the notification is
+ * stored. A slow exchange is not a wrong clock, and neither is a page of an earlier version. */
+static void peer_with_a_wrong_clock_supplies_no_alert_events(void **state)
+{
+    (void)state;
+    static const struct {
+        int written_after_ms, received_after_ms; /* By the peer's clock, and by the local one. */
+        bool is_earlier_version, is_accepted;
+    } cases[] = {
+        { .written_after_ms = 10 * MINUTE_MS },
+        { .written_after_ms = -MINUTE_MS },
+        { .written_after_ms = 10000, .is_accepted = true },
+        { .written_after_ms = -10000, .is_accepted = true },
+        { .received_after_ms = 5 * MINUTE_MS, .is_accepted = true },
+        { .written_after_ms = 5 * MINUTE_MS,
+          .received_after_ms = 5 * MINUTE_MS,
+          .is_accepted = true },
+        { .is_earlier_version = true, .is_accepted = true },
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const wall_ms written_at =
+            cases[i].is_earlier_version ? 0 : NOW + cases[i].written_after_ms;
+        const wall_ms received_at = NOW + cases[i].received_after_ms;
+        struct history *local = history_new(HISTORY_BYTES_MAX);
+        struct history *peer = history_new(HISTORY_BYTES_MAX);
+        struct history_catch_up *catch_up = history_catch_up_new(local, NOW, RETENTION_MS);
+        struct buf request = { 0 }, repeated = { 0 }, page = { 0 }, broadcast = { 0 };
+        record_events(peer, (struct minutes){ .first = 1, .last = 1 });
+
+        history_catch_up_add_peer(catch_up, NOW, STR("peer"), /*shares_alerts=*/true);
+        history_catch_up_request(catch_up, NOW, STR("self"), &request);
+        history_catch_up_respond(peer, written_at, STR("peer"), buf_view(&request), &page);
+        if (cases[i].is_earlier_version)
+            buf_truncate(&page, page.n - 2); /* The empty event and the time 0 have a byte each. */
+        history_catch_up_request(catch_up, received_at, STR("self"), &repeated);
+        assert_true(history_catch_up_receive(catch_up, received_at, buf_view(&page)));
+
+        expect_in_order(local, /*firings=*/cases[i].is_accepted, /*notifications=*/1);
+
+        const size_t fetched_bytes = history_extent(local).bytes;
+        history_write(&broadcast,
+                      &(struct history_event){
+                          .kind = HISTORY_OUTCOME, .at = NOW, .seconds = 60, .node = STR("peer") });
+        history_catch_up_receive_broadcast(catch_up, received_at, buf_view(&broadcast));
+
+        assert_int_equal(history_extent(local).bytes > fetched_bytes, cases[i].is_accepted);
+
+        buf_deinit(&request);
+        buf_deinit(&repeated);
+        buf_deinit(&page);
+        buf_deinit(&broadcast);
+        history_catch_up_free(catch_up);
+        history_free(peer);
+        history_free(local);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -324,6 +385,7 @@ int main(void)
         cmocka_unit_test(peer_that_joins_after_five_minutes_supplies_no_firings),
         cmocka_unit_test(truncated_request_gets_no_page),
         cmocka_unit_test(later_record_is_accepted_only_for_an_earlier_incident),
+        cmocka_unit_test(peer_with_a_wrong_clock_supplies_no_alert_events),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -252,7 +252,7 @@ static void replaced_replica_fetches_each_text_once(void **state)
         struct buf request = { 0 }, page = { 0 };
         history_catch_up_add_peer(catch_up, now, STR("peer"), /*shares_alerts=*/true);
         history_catch_up_request(catch_up, now, STR("self"), &request);
-        history_catch_up_respond(peers[i], STR("peer"), buf_view(&request), &page);
+        history_catch_up_respond(peers[i], now, STR("peer"), buf_view(&request), &page);
         assert_true(history_catch_up_receive(catch_up, now, buf_view(&page)));
         buf_deinit(&request);
         buf_deinit(&page);
