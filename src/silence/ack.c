@@ -273,7 +273,7 @@ struct ack_index *ack_index_new(const struct silence_view *silences, struct wire
     struct ack_index *index = MEM_NEW(struct ack_index);
     const struct silence *silence;
     for (size_t cursor = 0; (silence = silence_view_next(silences, &cursor)) != NULL;)
-        if (silence_state_at(silence, now) == SILENCE_ACTIVE)
+        if (silence_state_at(silence, now) != SILENCE_EXPIRED)
             ack_index_add(index, silence);
     index->counts_drops = true;
     return index;
@@ -303,7 +303,7 @@ const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp,
     const struct ack_list *list = map64_get(&index->lists, fp);
     for (size_t i = 0; list && i < list->n; i++) {
         const struct ack *ack = list->v[i].ack;
-        if (silence_state_at(ack->silence, now) != SILENCE_ACTIVE)
+        if (silence_state_at(ack->silence, now) == SILENCE_EXPIRED)
             continue;
 
         if (wire_time_cmp(now, ack->expires_at) < 0 &&

@@ -18,7 +18,8 @@
  * and an Alertmanager peer passes it on without muting anything. A record with malformed
  * annotations covers nothing. The format is described in docs/developers/formats/snapshots.md.
  *
- * All times are wall-clock times. Unless noted, functions may be called on any thread. */
+ * All times are wall-clock times. Coverage does not wait for the start of the silence, which a fast
+ * clock may have written. Unless noted, functions may be called on any thread. */
 #ifndef TOCSIN_SILENCE_ACK_H
 #define TOCSIN_SILENCE_ACK_H
 
@@ -87,7 +88,7 @@ bool ack_names_incident(wall_ms starts_at, struct wire_time created_at,
 #define ACK_OVERLAP_MAX 16
 struct ack_index;
 
-/* Indexes the acknowledgements among silences that are active at now. The index retains the
+/* Indexes the acknowledgements among silences that have not expired at now. The index retains the
  * silences that it needs. The caller frees it with ack_index_free(), which accepts NULL. */
 struct ack_index *ack_index_new(const struct silence_view *silences, struct wire_time now);
 void ack_index_free(struct ack_index *index);

@@ -651,14 +651,12 @@ struct str silence_state_text(enum silence_state s)
 
 enum silence_state silence_state_at(const struct silence *silence, struct wire_time t)
 {
-    /* The writer's own clock is reflected in the record. An explicit expiry sets ends_at equal to
-     * updated_at, and a silence that had started has starts_at no later than updated_at. These
-     * comparisons do not depend on clock skew between replicas. */
+    /* An explicit expiry sets ends_at equal to updated_at. That comparison does not depend on clock
+     * skew between replicas. */
     bool ended = wire_time_cmp(silence->ends_at, silence->updated_at) == 0;
-    bool begun = wire_time_cmp(silence->starts_at, silence->updated_at) <= 0;
     if (ended || wire_time_cmp(t, silence->ends_at) >= 0)
         return SILENCE_EXPIRED;
-    return begun || wire_time_cmp(t, silence->starts_at) >= 0 ? SILENCE_ACTIVE : SILENCE_PENDING;
+    return wire_time_cmp(t, silence->starts_at) >= 0 ? SILENCE_ACTIVE : SILENCE_PENDING;
 }
 
 bool silence_matches(const struct silence *silence, struct labels labels)

@@ -100,8 +100,9 @@ struct silence {
 const struct silence *silence_retain(const struct silence *silence);
 void silence_release(const struct silence *silence);
 
-/* Returns the state at time t. If the silence had started or was expired when it was last written,
- * that holds whatever t is, so clock skew cannot undo it. */
+/* Returns the state at time t. If the silence was expired when it was last written, that holds
+ * whatever t is, so clock skew cannot undo it. The start gets no such treatment: a slow clock would
+ * then mute alerts between the real end of a short silence and its local start. */
 enum silence_state silence_state_at(const struct silence *silence, struct wire_time t);
 
 /* Returns the matchers of a set that an alert must satisfy. They belong to the silence. */

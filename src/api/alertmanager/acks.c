@@ -272,7 +272,7 @@ static void on_stored_ack(struct api_op *op)
     struct ack ack;
     const bool is_ack = silence && ack_decode(silence, &ack) && silence->sets_count == 1 &&
                         ack_is_marker_set(silence->sets);
-    const bool is_active = is_ack && silence_state_at(silence, op->now) == SILENCE_ACTIVE &&
+    const bool is_active = is_ack && silence_state_at(silence, op->now) != SILENCE_EXPIRED &&
                            wire_time_cmp(op->now, ack.expires_at) < 0;
     if (is_active)
         copy_ack(call->req->arena, &ack, op->state);

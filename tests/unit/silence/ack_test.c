@@ -122,6 +122,15 @@ static void acknowledgement_from_a_slow_clock_covers_its_incident(void **state)
     assert_false(IS_COVERED(.alert = "n=0", .firing_since_s = 701, .now_s = 800));
 }
 
+/* By the clock of its creator, the acknowledgement is ten minutes in the future. */
+static void acknowledgement_from_a_fast_clock_covers_at_once(void **state)
+{
+    (void)state;
+    acknowledge(ACK(.alerts = 1, .firing_since_s = 50, .created_s = 700, .expires_s = 2000));
+
+    assert_true(IS_COVERED(.alert = "n=0", .firing_since_s = 50, .now_s = 100));
+}
+
 /* By the clock of its creator, the acknowledgement is newer than both incidents. */
 static void acknowledgement_from_a_fast_clock_does_not_cover_the_next_incident(void **state)
 {
@@ -327,6 +336,7 @@ int main(void)
         TEST(acknowledgement_covers_only_listed_alerts),
         TEST(acknowledgement_covers_only_alerts_that_already_fired),
         TEST(acknowledgement_from_a_slow_clock_covers_its_incident),
+        TEST(acknowledgement_from_a_fast_clock_covers_at_once),
         TEST(acknowledgement_from_a_fast_clock_does_not_cover_the_next_incident),
         TEST(replicas_may_date_an_incident_differently),
         TEST(record_without_starts_covers_what_fired_at_its_creation),

@@ -344,12 +344,21 @@ static void planned_change_has_no_effect_until_applied(void **state)
     assert_int_equal(silence_state_at(stored(id), at_s(11)), SILENCE_ACTIVE);
 }
 
+/* The reader's clock is 90 s behind, and the silence lasts for 30 s. When the reader has 60 s, the
+ * silence has really ended, and Alertmanager notifies. */
+static void short_silence_does_not_mute_a_slow_reader_before_its_start(void **state)
+{
+    (void)state;
+    const struct str id = SET_SILENCE(.now_s = 100, .starts_s = 100, .ends_s = 130);
+
+    assert_int_equal(silence_state_at(stored(id), at_s(60)), SILENCE_PENDING);
+}
+
 /* The writer's clock is 90 s ahead of the reader's. */
-static void silence_written_by_fast_clock_has_its_intended_state(void **state)
+static void silence_expired_by_a_fast_clock_is_expired_for_all(void **state)
 {
     (void)state;
     const struct str id = SET_SILENCE(.now_s = 100, .starts_s = 100);
-    assert_int_equal(silence_state_at(stored(id), at_s(10)), SILENCE_ACTIVE);
 
     expire(id, at_s(110));
     assert_int_equal(silence_state_at(stored(id), at_s(20)), SILENCE_EXPIRED);
@@ -1495,7 +1504,8 @@ int main(void)
         TEST(update_is_in_place_unless_it_changes_the_past),
         TEST(expired_silence_is_replaced_without_touching_it),
         TEST(planned_change_has_no_effect_until_applied),
-        TEST(silence_written_by_fast_clock_has_its_intended_state),
+        TEST(short_silence_does_not_mute_a_slow_reader_before_its_start),
+        TEST(silence_expired_by_a_fast_clock_is_expired_for_all),
         TEST(expiring_twice_succeeds_and_changes_once),
         TEST(expiring_an_unknown_silence_fails),
         TEST(change_after_the_clock_was_set_back_is_newer),
