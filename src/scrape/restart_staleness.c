@@ -407,8 +407,11 @@ static void list_target(struct listing *listing, struct listed_job *job,
     if (!last.at && discovered_ms <= target->interval_ms + target->timeout_ms)
         job->awaits_new_target = true;
 
+    /* S4 keeps the series of a predecessor only while there is no data with the new labels. */
+    const bool lacks_data = known->progress == SCRAPE_FAILING && known->times_count == 0;
+    const bool is_awaited = !last.at || (!last.counts && lacks_data);
     const uint64_t key = instance_key(target->visible);
-    const uint64_t successor_at = scraped_at ? (uint64_t)scraped_at : NOT_SCRAPED;
+    const uint64_t successor_at = is_awaited ? NOT_SCRAPED : (uint64_t)last.at;
     int_map64_put(&listing->successors, key,
                   max_u64(int_map64_get(&listing->successors, key), successor_at));
 }

@@ -334,6 +334,35 @@ static void relabeled_target_ends_with_first_new_scrape(void **state)
     end(&f);
 }
 
+/* Two targets have the same instance, and the first has gone. The second is new to this replica and
+ * fails, but it has worked on a peer or here, so it has not just replaced the first one. */
+static void gone_target_does_not_wait_for_a_failing_neighbour(void **state)
+{
+    (void)state;
+    for (int is_from_peer = 0; is_from_peer < 2; is_from_peer++) {
+        struct fixture f;
+        begin(&f, "j");
+        store(&f, UP, LAST, FLOAT);
+        restart(&f);
+        struct target *neighbour = discover(&f, "j", PARTIAL, TARGET ",path=b");
+        if (is_from_peer) {
+            restart_staleness_add_scrapes(f.staleness, labels_of(&f.arena, UP ",path=b"),
+                                          (wall_ms[]){ LAST }, 1);
+        } else {
+            scrape(neighbour, NOW, SUCCEEDED);
+            scrape(neighbour, NOW + INTERVAL_MS, SUCCEEDED);
+            step(&f, NOW + INTERVAL_MS);
+        }
+
+        const wall_ms failed_at = NOW + 2 * INTERVAL_MS;
+        scrape(neighbour, failed_at, FAILED);
+        discover(&f, "j", COMPLETE, TARGET ",path=b");
+
+        assert_int_equal(marker_after_step(&f, failed_at, UP), failed_at);
+        end(&f);
+    }
+}
+
 static void gone_target_waits_one_scrape_for_new_instances(void **state)
 {
     (void)state;
@@ -576,6 +605,7 @@ int main(void)
         cmocka_unit_test(gone_target_of_peer_ends_after_its_last_sample),
         cmocka_unit_test(copied_series_ends_with_a_later_scrape),
         cmocka_unit_test(target_of_removed_job_waits_for_all_jobs),
+        cmocka_unit_test(gone_target_does_not_wait_for_a_failing_neighbour),
         cmocka_unit_test(gone_target_waits_one_scrape_for_new_instances),
         cmocka_unit_test(relabeled_target_ends_with_first_new_scrape),
         cmocka_unit_test(target_that_was_never_listed_stays),
