@@ -991,6 +991,16 @@ static bool is_edit(const struct alert_report *report, const struct alert_report
                 max_i64(previous->starts_at, wire_time_to_ms(previous->updated_at)));
 }
 
+/* Returns the time by which a Prometheus firing must have begun, given its previous report or NULL.
+ * A later start comes from a clock that is ahead, and would make the firing seem newer than a
+ * resolution that follows it (rule 2). */
+static wall_ms latest_possible_start(const struct alert_report *previous, struct wire_time now)
+{
+    if (previous && !previous->resolved)
+        return previous->starts_at;
+    return wire_time_to_ms(now) + ALERT_CLOCK_TOLERANCE_MS;
+}
+
 static struct alert_report report_of(const struct alert_store *store, struct wire_time now,
                                      const struct alert_spec *spec)
 {
@@ -1069,6 +1079,8 @@ enum alert_change alert_store_put(struct alert_store *store, struct wire_time no
                                       .is_urgent = is_change || set->local.received_at == 0 };
     if (report.source == ALERT_SOURCE_CLIENTS)
         report.starts_at = wire_time_to_ms(content.starts_at);
+    else if (!report.group && alert_source_is_one_firing(report.source))
+        report.starts_at = min_i64(report.starts_at, latest_possible_start(previous, now));
 
     *slot_out = NULL;
     if (!slot) {

@@ -2278,6 +2278,32 @@ static void repeated_resolution_from_a_peer_is_not_routed_again(void **state)
     assert_int_equal(merge_from_peer(local, at_s(70), repeated), ALERT_IGNORED);
 }
 
+/* An incident lasts from 0 s to 300 s, and B's clock is ten minutes ahead, so its resolution looks
+ * like a firing from 600 s to 900 s. As in Alertmanager, each resolution of A must end that. It must
+ * not end a firing that B first reports after the incident. */
+static void repeated_resolution_ends_an_earlier_firing_from_a_fast_clock(void **state)
+{
+    (void)state;
+    start_firing(local, PROMETHEUS_A, at_s(0));
+    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 0, .starts_s = 600, .ends_s = 840));
+
+    for (int64_t now_s = 300; now_s <= 780; now_s += 60) {
+        post(local,
+             FIRING(.from = PROMETHEUS_B, .received_s = now_s, .starts_s = 600, .ends_s = 900));
+        post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = now_s + 1, .ends_s = 300));
+        share_with(peer, at_s(now_s + 1));
+
+        assert_int_equal(state_of(local, at_s(now_s + 1)), ALERT_RESOLVED);
+        assert_int_equal(state_of(peer, at_s(now_s + 1)), ALERT_RESOLVED);
+    }
+
+    /* Each firing of a server is a source of its own. */
+    post(local, FIRING(.from = PROMETHEUS_C, .received_s = 800, .starts_s = 1400, .ends_s = 1640));
+    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 841, .ends_s = 300));
+
+    assert_int_equal(state_of(local, at_s(841)), ALERT_FIRING);
+}
+
 /* A resolves an older firing while B still fires. Notifications must keep B's start time. */
 static void resolution_of_an_earlier_firing_keeps_the_content(void **state)
 {
@@ -3258,6 +3284,7 @@ int main(void)
         TEST(copy_keeps_the_earlier_start_within_one_firing_only),
         TEST(deferred_renewal_is_sent_to_a_peer_that_disagrees),
         TEST(repeated_resolution_from_a_peer_is_not_routed_again),
+        TEST(repeated_resolution_ends_an_earlier_firing_from_a_fast_clock),
         TEST(resolution_of_an_earlier_firing_keeps_the_content),
         TEST(change_of_a_source_or_an_earlier_end_is_saved_at_once),
         TEST(repeated_reports_are_not_saved_at_once),
