@@ -157,6 +157,8 @@ static void settle(struct dispatch *dispatcher, struct ending *ending)
     while (*link != record)
         link = &(*link)->older;
     *link = record->older;
+    if (record->older && !record->older->superseded_at)
+        record->older->superseded_at = record->began_at;
     if (latest)
         map64_put(&outcomes->latest, ending->alert, latest);
     free_record(dispatcher, record);
@@ -358,13 +360,15 @@ void dispatch_outcomes_forget(struct dispatch *dispatcher, const struct alert_sl
                    min_i64(wire_time_to_ms(slot->ends_at), wire_time_to_ms(dispatcher->wall)));
 }
 
-/* Returns the last unsettled incident of an alert that had begun by a time, or NULL. */
+/* Returns the last incident of an alert that had begun by a time, or NULL if that is settled. */
 static struct incident_record *record_at(const struct dispatch *dispatcher, uint64_t alert,
                                          wall_ms at)
 {
     struct incident_record *record = map64_get(&dispatcher->outcomes.latest, alert);
     while (record && record->began_at > at)
         record = record->older;
+    if (record && record->superseded_at && record->superseded_at <= at)
+        return NULL;
     return record;
 }
 
@@ -414,7 +418,7 @@ static void apply_log_entry(struct dispatch *dispatcher, const struct nflog_entr
             add_evidence(dispatcher, record, to, reason, at, /*error=*/STR_EMPTY);
 
         struct incident_record *latest = record_at(dispatcher, logged->firing[i], INT64_MAX);
-        if (latest == record || to->name.derivation.n)
+        if (!latest || latest == record || to->name.derivation.n)
             continue;
         add_evidence(dispatcher, latest, to, REASON_LISTED_EARLIER, at, /*error=*/STR_EMPTY);
 
@@ -677,7 +681,7 @@ void dispatch_share_ended_incidents(struct dispatch *dispatcher, struct wire_tim
     }
 }
 
-/* Returns the last unsettled record of the stored alert that had begun by a time, or NULL. */
+/* Like record_at(), for the stored alert with a fingerprint. */
 static struct incident_record *stored_record_at(const struct dispatch *dispatcher, fingerprint fp,
                                                 wall_ms at)
 {

@@ -102,6 +102,10 @@ struct incident_record {
     uint32_t text_hash;
     wall_ms text_flushed_at;
 
+    /* For the dispatcher: the start of a later incident that was settled first, or 0. Evidence from
+     * that time on does not belong to this record. Not stored. */
+    wall_ms superseded_at;
+
     struct incident_record *older; /* The previous incident of the alert, or NULL. */
 };
 

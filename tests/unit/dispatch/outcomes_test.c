@@ -695,6 +695,27 @@ static void delayed_log_entry_counts_for_the_incident_of_its_time(void **state)
     assert_int_equal(latest_record()->began_at, unix_ms_at("0s"));
 }
 
+/* The first firing is never sent, and stays unsettled until 5m30s. The second is paged, and is
+ * settled at 1m30s. A later log entry for it must not make the first one look notified. */
+static void page_of_a_settled_incident_does_not_count_for_an_earlier_one(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
+    SET_CLUSTER(.peers = 1, .settled = true);
+    FIRE("alertname=A", .ends_at = "10s");
+    run_until("1m");
+    FIRE("alertname=A", .ends_at = "1m20s");
+    run_until("1m10s");
+    PEER_NOTIFIES(.group_key = GROUP_OF_A, .firing = { "alertname=A" });
+    run_until("3m");
+
+    PEER_NOTIFIES(.group_key = GROUP_OF_A, .firing = { "alertname=A" });
+    run_until("10m");
+
+    EXPECT_OUTCOMES(.notified = 1, .brief = 1);
+}
+
 /* The peer's page at 50s precedes the start that this replica knew (1m), but not that of server
  * 2. */
 static void earlier_start_from_a_peer_lets_its_notification_count(void **state)
@@ -1303,6 +1324,7 @@ int main(void)
         TEST(notification_before_the_incident_does_not_count),
         TEST(log_entry_that_arrives_before_its_alert_counts),
         TEST(delayed_log_entry_counts_for_the_incident_of_its_time),
+        TEST(page_of_a_settled_incident_does_not_count_for_an_earlier_one),
         TEST(earlier_start_from_a_peer_lets_its_notification_count),
         TEST(incident_with_an_old_start_is_judged_from_its_report),
         TEST(miss_is_known_if_the_incident_began_after_the_last_page),
