@@ -328,13 +328,14 @@ bool incident_from_event(const struct history_event *event, struct arena *arena,
 
 /* Returns true if a is an earlier incident than b. The first report of b counts too, because a
  * client can give the same start to all of its incidents. If b was notified before that report, it
- * is a replica's late view of an incident that existed by then. */
+ * is a replica's late view of an incident that existed by then. If a was first notified during b,
+ * its replica did not know b, and both records have that notification. */
 static bool precedes(const struct incident_record *a, const struct incident_record *b)
 {
     if (a->ended_at) {
         const wall_ms notified_at = incident_notified_at(b);
         const wall_ms seen_at = notified_at ? min_i64(notified_at, b->reported_at) : b->reported_at;
-        return a->ended_at < max_i64(b->began_at, seen_at);
+        return max_i64(a->ended_at, incident_notified_at(a)) < max_i64(b->began_at, seen_at);
     }
 
     wall_ms last_seen_at = max_i64(a->began_at, a->reported_at);

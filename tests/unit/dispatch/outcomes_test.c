@@ -156,6 +156,25 @@ static void one_notification_does_not_count_for_two_incidents(void **state)
     assert_int_equal(count_incidents(two_pages, 2), 2);
 }
 
+/* One replica got the resolution at 500. The other did not, began a second record, and paged. Each
+ * has counted that page. A page from before the second record leaves the two apart. */
+static void page_that_two_replicas_assign_differently_counts_once(void **state)
+{
+    (void)state;
+    const struct incident_record one_page[] = {
+        { NOTIFIED_AT(530), .began_at = 100, .reported_at = 100, .ended_at = 500 },
+        { NOTIFIED_AT(530), .began_at = 501, .ended_at = 600 },
+        { NOTIFIED_AT(530), .began_at = 100, .reported_at = 100, .ended_at = 500 },
+    };
+    const struct incident_record two_pages[] = {
+        { NOTIFIED_AT(510), .began_at = 100, .reported_at = 100, .ended_at = 500 },
+        { NOTIFIED_AT(530), .began_at = 520, .ended_at = 600 },
+    };
+    assert_int_equal(count_incidents(one_page, 2), 1);
+    assert_int_equal(count_incidents(one_page + 1, 2), 1);
+    assert_int_equal(count_incidents(two_pages, 2), 2);
+}
+
 /* ---- One replica ---- */
 
 /* An incident is one firing of an alert. The first is sent three times in its nine hours. The alert
@@ -1299,6 +1318,7 @@ int main(void)
         TEST(text_of_a_long_incident_does_not_expire),
         cmocka_unit_test(record_that_spans_two_others_joins_them),
         cmocka_unit_test(one_notification_does_not_count_for_two_incidents),
+        cmocka_unit_test(page_that_two_replicas_assign_differently_counts_once),
         TEST(each_notified_incident_counts_once_despite_repeats),
         TEST(notified_outcome_has_its_times_in_history_and_metrics),
         TEST(incident_between_two_flushes_ends_early),
