@@ -326,6 +326,7 @@ def wait_for(what, condition, deadline=15.0, every=0.02):
             value = condition()
             if value:
                 return value
+            problem = None
         except (OSError, http.client.HTTPException, AssertionError, ValueError, KeyError) as e:
             problem = e
         time.sleep(every)

@@ -59,7 +59,7 @@ def wait_for_notification(sink, name):
 
 
 def test_broken_replica_is_unready_only_beside_a_healthy_one():
-    """Shard 0 has a healthy replica, which refuses the first join. Shard 1 has none."""
+    """Shard 0 has a healthy replica, which refuses the first join. Shards 1 and 2 have none."""
     sink, peers = Sink(), [f"127.0.0.1:{free_port()}" for _ in range(6)]
     bad_job, bad_rule = Replica(sink, peers, 0, "job"), Replica(sink, peers, 1, "rule")
     wait_for("the reason", lambda: b"has failed" in bad_job.get("/-/ready").body, DEADLINE_S)
@@ -68,7 +68,8 @@ def test_broken_replica_is_unready_only_beside_a_healthy_one():
     wait_for_notification(sink, "PostedWhileUnready")
 
     Replica(sink, peers, 2, None).wait_ready(DEADLINE_S)
-    others = [Replica(sink, peers, n, m, shard=1) for n, m in ((3, "job"), (4, "rule"), (5, "job"))]
+    others = [Replica(sink, peers, number, "job", shard=1) for number in (3, 4)]
+    others.append(Replica(sink, peers, 5, "rule", shard=2))
     for replica in others:
         replica.wait_ready(DEADLINE_S)
     assert [replica.get("/-/ready").status for replica in (bad_job, bad_rule)] == [503, 503]
