@@ -903,7 +903,8 @@ static bool check_unchanged(const struct silence *prev, const struct silence_spe
         silence_sets_eq(prev->sets, prev->sets_count, spec->sets, spec->sets_count) &&
         wire_time_to_ms(prev->starts_at) == wire_time_to_ms(spec->starts_at) &&
         wire_time_to_ms(prev->ends_at) == wire_time_to_ms(spec->ends_at) &&
-        str_eq(prev->comment, spec->comment) && str_eq(prev->created_by, spec->created_by);
+        str_eq(prev->comment, spec->comment) && str_eq(prev->created_by, spec->created_by) &&
+        labels_eq(prev->annotations, spec->annotations);
     return wire_time_to_ms(prev->updated_at) == spec->seen_updated_at || is_repetition ||
            err_set(err, ERR_CONFLICT, "the silence has been changed in the meantime");
 }

@@ -48,15 +48,25 @@ def test_repeated_request_creates_one_acknowledgement_for_the_same_alerts(port):
     assert get_json(port, "/api/v2/tocsin/groups")["totals"]["acknowledged"] == 2
 
 
-def test_update_of_a_changed_silence_is_refused_unless_it_is_a_repetition(port):
+@pytest.mark.parametrize(
+    "field, first, second",
+    [
+        ("comment", "ann's", "bob's"),
+        ("createdBy", "first", "second"),
+        ("annotations", {"ticket": "1"}, {"ticket": "2"}),
+    ],
+)
+def test_update_of_a_changed_silence_is_refused_unless_it_is_a_repetition(
+    port, field, first, second
+):
     path = "/api/v2/silence/" + post_silence(port, silence({"job": "a"}))
     seen = get_json(port, path)
     time.sleep(0.002)  # updatedAt has milliseconds
     guarded = "silences?ifUpdatedAt=" + seen["updatedAt"]
     for _ in range(2):
-        post(port, guarded, seen | {"comment": "ann's"})
-    assert "has been changed" in post(port, guarded, seen | {"comment": "bob's"}, 409)
-    assert get_json(port, path)["comment"] == "ann's"
+        post(port, guarded, seen | {field: first})
+    assert "has been changed" in post(port, guarded, seen | {field: second}, 409)
+    assert get_json(port, path)[field] == first
 
     call(port, "DELETE", path)
     assert "already expired" in post(port, guarded, seen, 409)
