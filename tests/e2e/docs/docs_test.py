@@ -45,7 +45,7 @@ NOT_RUN = {
     "./dev bench production --prometheus=PATH --victoria-metrics=PATH --vmalert=PATH --combined": "takes ten minutes",
     "./dev bench alerting --alertmanager=PATH": "takes eleven minutes",
     "./dev bench storm --alertmanager=PATH --pod --alerts=25000": "takes ten minutes",
-    "./dev chaos --timers default --seeds 391007,130005,133101-133116 --jobs 18 --alertmanager=PATH --prometheus=PATH": "takes 35 minutes; upstream_comparison_test runs a few seeds",
+    "./dev chaos --timers default --seeds 827001-827016 --jobs 16 --alertmanager=PATH --prometheus=PATH": "takes 70 minutes; upstream_comparison_test runs a few seeds",
     "./dev bench production --aged --prometheus=PATH --combined": "takes about eight minutes",
     "./dev bench wide --alertmanager=PATH --prometheus=PATH --rounds 2 --min-ms 50 --seed 8123": "takes a quarter of an hour",
     "./dev release": "builds everything twice more; release_test packs the build at hand",
