@@ -3,24 +3,13 @@
 
 An SVG image that is directly followed by a table shows that table. The first column names the rows, and each further
 column except the ratios is one program, or one size of tocsin. The rows have different units, so each is scaled to its largest value.
-
-The capacity chart instead shows the runs that `./dev bench storm --record` has added to capacity.csv.
 """
 
-import csv
 import html
 import pathlib
 import re
 
 PAGE = pathlib.Path(__file__).resolve().parent.parent / "docs/reference/performance.md"
-CAPACITY_RESULTS = pathlib.Path(__file__).resolve().with_name("capacity.csv")
-CAPACITY_TITLE = (
-    "The largest storm with 99% of the posts accepted, no page missed and nothing killed"
-)
-LIMITS = {
-    "none": "Three replicas that share two cores",
-    "pod": "Three replicas with 100 MiB and 0.1 cores each",
-}
 CHART = re.compile(r"^!\[(.+)\]\((.+\.svg)\)\n\n((?:\|.*\n)+)", re.M)
 WIDTH, MARGIN, NAME_WIDTH, BAR_WIDTH, LINE = 700, 16, 150, 420, 20
 OWN_COLOR, PEER_COLOR = "#1f6feb", "#9aa4af"
@@ -35,33 +24,6 @@ def parse(table):
         (name, [pair for pair in zip(head[1:], cells) if pair[1] and pair[0] != "Ratio"])
         for name, *cells in rows
     ]
-
-
-def has_passed(run):
-    return float(run["accepted_percent"]) >= 99 and run["missed"] == run["killed"] == "0"
-
-
-def capacity(runs):
-    """Returns the largest size that has passed, and at or below which no run has failed."""
-    failed = [int(run["alerts"]) for run in runs if not has_passed(run)]
-    sizes = [int(run["alerts"]) for run in runs]
-    return max((size for size in sizes if not failed or size < min(failed)), default=0)
-
-
-def parse_capacity(results):
-    """Like parse(), for the text of capacity.csv. A program that has no capacity yet is left out."""
-    runs, rows = list(csv.DictReader(results.splitlines())), []
-    for limits, name in LIMITS.items():
-        cells = []
-        for program in ("tocsin", "Alertmanager"):
-            size = capacity(
-                [run for run in runs if (run["program"], run["limits"]) == (program, limits)]
-            )
-            if size:
-                cells.append((program, f"{size:,} alerts"))
-        if cells:
-            rows.append((name, cells))
-    return rows
 
 
 def number(cell):
@@ -103,6 +65,3 @@ def draw(title, rows):
 if __name__ == "__main__":
     for title, path, table in CHART.findall(PAGE.read_text()):
         (PAGE.parent / path).write_text(draw(title, parse(table)))
-    if CAPACITY_RESULTS.exists():
-        chart = draw(CAPACITY_TITLE, parse_capacity(CAPACITY_RESULTS.read_text()))
-        (PAGE.parent / "../images/performance-capacity.svg").write_text(chart)

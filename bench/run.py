@@ -37,9 +37,6 @@ def main():
     parser.add_argument(
         "--pod", action="store_true", help="limit each replica to 100 MiB and 0.1 cores (storm)"
     )
-    parser.add_argument(
-        "--record", action="store_true", help="add the results to bench/capacity.csv (storm)"
-    )
     opt = parser.parse_args()
     for name in BENCHMARKS[opt.name]:
         importlib.import_module(name).run(opt)

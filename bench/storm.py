@@ -14,14 +14,13 @@ In the first quarter of the onset, all groups are notified at once, which overlo
 own receiver. The delay in that burst is shown separately.
 
 --pod gives each replica the limits of kube-prometheus: 100 MiB and a tenth of a core. It needs root
-and cgroup v1. A replica that the kernel kills stays down. --record adds the results to capacity.csv,
-from which charts.py draws the capacity chart. Ratios mean little unless both programs accept all posts.
+and cgroup v1. A replica that the kernel kills stays down. Ratios mean little unless both programs
+accept all posts.
 
 A run takes nine minutes. It needs an idle machine and a temporary directory on a disk.
 """
 
 import contextlib
-import csv
 import http.client
 import json
 import os
@@ -35,21 +34,10 @@ from pathlib import Path
 
 import alerting
 from alerting import BATCH, Probes, processes, signal_all, timestamp
-from charts import CAPACITY_RESULTS
 from servers import Peer, alertmanager_config, scratch
 
 PHASES = ("onset", "replace", "failover", "recovery")
 LIFETIME_S = 240
-
-# The columns of capacity.csv that follow the program, the limits and the number of alerts.
-RECORDED = {
-    "accepted_percent": ("Posts accepted, %", None),
-    "missed": ("Missed probes", None),
-    "killed": ("Processes killed for their memory", None),
-    "delay_s": ("Worst delay after the burst", "s"),
-    "cpu_s": ("CPU, total", "s"),
-    "memory_mib": ("Memory, peak", "MiB"),
-}
 
 
 def post(replica, body):
@@ -208,15 +196,6 @@ class Storm:
         }
 
 
-def record(figures, **row):
-    row |= {column: round(figures[key], 2) for column, key in RECORDED.items()}
-    with CAPACITY_RESULTS.open("a") as file:
-        writer = csv.DictWriter(file, list(row), lineterminator="\n")
-        if file.tell() == 0:
-            writer.writeheader()
-        writer.writerow(row)
-
-
 def run(opt):
     alerts_count = 1000 if opt.quick else opt.alerts or 100000
     storm = Storm(alerts_count, phase_s=5 if opt.quick else 60)
@@ -230,9 +209,6 @@ def run(opt):
         environment = pods(binary) if opt.pod else contextlib.nullcontext((binary, lambda: 0))
         with environment as (command, count_kills):
             results[program] = storm.measure(command, silences_count, count_kills)
-        if opt.record:
-            limits = "pod" if opt.pod else "none"
-            record(results[program], program=program, limits=limits, alerts=alerts_count)
 
     if len(results) == len(binaries):
         alerting.print_table(*results.values())
