@@ -965,7 +965,7 @@ static bool redirect(struct http_call_state *state, long status, struct str loca
 static bool was_stale(struct http_call_state *state, long status)
 {
     return http_call_may_be_stale(state) && state->response.head_status == 0 &&
-           state->err.code == ERR_NONE &&
+           !state->response.has_body && state->err.code == ERR_NONE &&
            (status == 408 || str_eq(state->request.method, STR("GET")));
 }
 
@@ -1004,7 +1004,8 @@ static void complete_transfer(struct http_call_state *state, CURLcode code)
     bool moved = status == 301 || status == 302 || status == 303 || status == 307 || status == 308;
     bool follow = !state->call->config || state->call->config->follow_redirects;
     struct str location = http_call_response_header(state, STR("Location"));
-    if ((code == CURLE_OK || size_limit_hit) && moved && follow && location.n) {
+    if ((code == CURLE_OK || size_limit_hit) && moved && follow && location.n &&
+        !state->response.has_body) {
         http_call_teardown(state);
         state->response.head_status = 0;
         if (redirect(state, status, location, &state->err))

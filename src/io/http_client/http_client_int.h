@@ -182,6 +182,10 @@ struct call_response {
     struct buf body; /* Unused if the caller collects the body itself. */
     size_t body_bytes;
     bool truncated, stopped_by_caller;
+
+    /* A part of the body was stored or streamed. Another transfer would append to it, so the call
+     * is neither retried nor redirected. */
+    bool has_body;
 };
 
 struct http_call_state {

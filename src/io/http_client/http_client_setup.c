@@ -719,6 +719,7 @@ static size_t on_body(char *bytes, size_t size, size_t count, void *arg)
         return state->response.truncated ? 0 : length;
     }
 
+    state->response.has_body = true;
     if (state->call->on_body_chunk) {
         state->response.stopped_by_caller =
             !state->call->on_body_chunk(state->call->arg, str_of(bytes, length));

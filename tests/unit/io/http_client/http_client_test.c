@@ -1126,6 +1126,36 @@ static void status_408_on_an_idle_connection_is_not_used_as_a_response(void **st
     close(new_connection);
 }
 
+/* libcurl takes a line that starts with CR for the end of the headers. A second request would get
+ * no response here, and time out with the body of the first. */
+static void call_is_not_repeated_after_a_part_of_its_body(void **state)
+{
+    (void)state;
+    const struct str url = FORMAT("http://127.0.0.1:%u/", raw_server_listen());
+    struct call *first = START_GET(url);
+    const int connection = raw_server_accept();
+    expect_served_on(connection, first);
+
+    struct call *second = START_GET(url, .timeout_ms = 2000);
+    raw_server_respond(connection, "HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r?\r\npart\r\n");
+    close(connection);
+
+    await_call(second);
+    assert_int_not_equal(second->error_code, ERR_NONE);
+    assert_false(second->timed_out && second->body.n > 0);
+}
+
+static void location_in_a_trailer_is_not_followed(void **state)
+{
+    (void)state;
+    struct call *call = START_GET(FORMAT("http://127.0.0.1:%u/", raw_server_listen()));
+    raw_server_respond_and_close("HTTP/1.1 302 Found\r\nTransfer-Encoding: chunked\r\n\r\n"
+                                 "4\r\npart\r\n0\r\nLocation: http://127.0.0.1:0/\r\n\r\n");
+
+    assert_int_equal(await_call(call)->status, 302);
+    assert_str(call->body, "part");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -1195,6 +1225,8 @@ int main(void)
         TEST(body_of_another_status_is_discarded_with_needs_status_200),
         TEST(body_that_stalls_fails_at_the_timeout),
         TEST(status_408_on_an_idle_connection_is_not_used_as_a_response),
+        TEST(call_is_not_repeated_after_a_part_of_its_body),
+        TEST(location_in_a_trailer_is_not_followed),
     };
     return cmocka_run_group_tests(tests, make_certificates, free_certificates);
 }
