@@ -8,7 +8,7 @@
 
 #include "base/mem.h"
 
-static const uint32_t RUN_MAX = 512;
+static const uint32_t RUN_MAX = 512, PREFETCH_AHEAD = 8;
 
 void group_members_deinit(struct members *members)
 {
@@ -141,6 +141,10 @@ struct alert_slot *group_members_next(const struct members *members, struct memb
 {
     while (cursor->run < members->runs_count) {
         const struct member_run *run = &members->runs[cursor->run];
+        if (cursor->i + PREFETCH_AHEAD < run->n) {
+            mem_prefetch(run->v[cursor->i + PREFETCH_AHEAD], sizeof(struct alert_slot));
+            mem_prefetch(run->v[cursor->i + PREFETCH_AHEAD / 2]->value, sizeof(struct alert));
+        }
         if (cursor->i < run->n)
             return run->v[cursor->i++];
         cursor->run++;

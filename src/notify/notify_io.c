@@ -1133,7 +1133,7 @@ size_t notify_io_estimate_bytes(const struct notification *notification)
     enum { TEXT_COPIES = 3, BYTES_PER_ALERT = 640, BYTES_PER_LABEL = 64 };
     size_t bytes = 0;
     for (size_t i = 0; i < notification->alerts_count; i++) {
-        const struct alert *alert = notification->alerts[i].alert;
+        const struct alert *alert = notification_visit(notification, i);
         struct alert_walk walks[] = { alert_walk_labels(alert), alert_walk_annotations(alert) };
         bytes += BYTES_PER_ALERT + TEXT_COPIES * alert->schema->generator_url.n;
         for (size_t k = 0; k < ARRAY_LEN(walks); k++)

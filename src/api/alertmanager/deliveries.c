@@ -66,7 +66,8 @@ static struct delivery_result result_of(const struct delivery_index *index,
     enum outcome_reason strongest = REASON_NOT_DUE;
     size_t notified_count = 0;
     for (size_t i = 0; attempt->alerts_count > 0 && i < group->alerts_count; i++) {
-        const fingerprint fp = listing->view->alerts[group->alerts[i]].alert->fp;
+        const fingerprint fp =
+            dispatch_view_visit(listing->view, group->alerts, i, group->alerts_count)->alert->fp;
         const enum outcome_reason reason =
             (enum outcome_reason)int_map64_get(&index->reasons, attempt->id ^ fp);
         if (reason > strongest)

@@ -355,33 +355,35 @@ static void mark_edited(struct proposal *proposal)
 static void write_counts(const struct proposal *proposal, struct json_writer *w)
 {
     const struct listing *listing = proposal->listing;
-    struct str *names = proposal->values;
+    struct int_map counts = { 0 }; /* By alert name. */
     size_t count = 0, silenced_count = 0, others_count = 0;
     for (uint32_t row = 0; row < listing->view->alerts_count; row++) {
         if (!proposal->is_muted[row])
             continue;
         if (!proposal->is_selected[row])
             others_count++;
-        if (listing->view->alerts[row].silenced_by_count > 0)
+        if (listing->view->alerts[row].silenced_by_count > 0) {
             silenced_count++;
-        else
-            names[count++] = alert_label_value(alert_at(proposal, row), STR("alertname"));
+            continue;
+        }
+        const struct str name = alert_label_value(alert_at(proposal, row), STR("alertname"));
+        int_map_put(&counts, name, int_map_get(&counts, name) + 1);
+        count++;
     }
     jw_kv_u64(w, STR("count"), count);
     jw_kv_u64(w, STR("alreadySilenced"), silenced_count);
     jw_kv_u64(w, STR("others"), others_count);
 
-    str_sort(names, count);
+    const struct str_list names = sorted_keys(listing->arena, &counts.table);
     jw_key_array(w, STR("groups"));
-    for (size_t start = 0, end = 0; start < count; start = end) {
-        while (end < count && str_eq(names[end], names[start]))
-            end++;
+    for (size_t i = 0; i < names.n; i++) {
         jw_object(w);
-        jw_kv(w, STR("name"), names[start]);
-        jw_kv_u64(w, STR("count"), end - start);
+        jw_kv(w, STR("name"), names.v[i]);
+        jw_kv_u64(w, STR("count"), int_map_get(&counts, names.v[i]));
         jw_object_end(w);
     }
     jw_array_end(w);
+    int_map_deinit(&counts);
 }
 
 /* Lists the muted alerts. A client repeats its request after each edit, when it may select other

@@ -2,6 +2,7 @@
  * know which are the most severe. */
 #include "api/alertmanager/summary_int.h"
 
+#include "base/map.h"
 #include "base/mem.h"
 #include "base/minmax.h"
 
@@ -116,7 +117,7 @@ void summary_sort_groups(struct listing *listing, struct summary_group *groups, 
 struct alert_key {
     enum severity severity;
     uint32_t row;
-    struct str name;
+    const struct str *name; /* Equal names share it, so that sorting does not read each alert. */
 };
 
 static int compare_alerts(const void *a, const void *b)
@@ -124,20 +125,30 @@ static int compare_alerts(const void *a, const void *b)
     const struct alert_key *x = a, *y = b;
     if (x->severity != y->severity)
         return x->severity < y->severity ? -1 : 1;
-    const int order = str_cmp(x->name, y->name);
+    const int order = x->name == y->name ? 0 : str_cmp(*x->name, *y->name);
     return order ? order : (x->row > y->row) - (x->row < y->row);
 }
 
 void summary_sort_alerts(const struct listing *listing, struct summary_group *group)
 {
     struct alert_key *keys = mem_alloc_array(group->alerts_count, sizeof *keys);
+    struct str *names = mem_alloc_array(group->alerts_count, sizeof *names);
+    struct map known = { 0 };
     for (size_t i = 0; i < group->alerts_count; i++) {
         const struct alert *alert = summary_visit(listing, group, i);
-        keys[i] = (struct alert_key){ summary_severity_of(alert), group->alerts[i],
-                                      alert_label_value(alert, STR("alertname")) };
+        const struct str text = alert_label_value(alert, STR("alertname"));
+        struct str *name = map_get(&known, text);
+        if (!name) {
+            name = &names[known.count];
+            *name = text;
+            map_put(&known, text, name);
+        }
+        keys[i] = (struct alert_key){ summary_severity_of(alert), group->alerts[i], name };
     }
     mem_sort(keys, group->alerts_count, sizeof *keys, compare_alerts);
     for (size_t i = 0; i < group->alerts_count; i++)
         group->alerts[i] = keys[i].row;
+    map_deinit(&known);
+    mem_free(names);
     mem_free(keys);
 }
