@@ -51,11 +51,26 @@ static void add_byte(struct buf *tokens, char c)
         buf_byte(tokens, ' ');
 }
 
+/* Adds the letters and digits at the start of the text, and returns their number. */
+static size_t add_word(struct buf *tokens, struct str text)
+{
+    size_t size = 0;
+    while (size < text.n && ascii_is_alnum(text.p[size]))
+        size++;
+    buf_append(tokens, text.p, size);
+    for (size_t i = tokens->n - size; i < tokens->n; i++)
+        tokens->p[i] = ascii_lower(tokens->p[i]);
+    return size;
+}
+
 static void add_tokens(struct buf *tokens, struct str text)
 {
     buf_byte(tokens, ' ');
     struct buf character = { 0 };
     for (size_t size; text.n > 0; text = str_from(text, size)) {
+        size = add_word(tokens, text);
+        if (size > 0)
+            continue;
         rune code = 0;
         size = read_escape(text, &code);
         if (size == 0) {
