@@ -190,8 +190,9 @@ void alert_store_prefetch(const struct alert_store *store, const fingerprint *fp
     for (size_t i = 0; i < count; i++)
         fp_index_prefetch(&store->by_fp, fps[i]);
     for (size_t i = 0; i < count; i++) {
+        size_t cursor = FP_INDEX_START;
         uint32_t index;
-        if (fp_index_next(&store->by_fp, fps[i], &(size_t){ FP_INDEX_START }, &index))
+        if (fp_index_next(&store->by_fp, fps[i], &cursor, &index))
             mem_prefetch(slot_at(store, index), sizeof(struct alert_slot));
     }
     for (size_t i = 0; i < count; i++) {

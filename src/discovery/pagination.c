@@ -155,7 +155,8 @@ static bool handle_page(struct refresh *refresh, const struct list_query *query,
     if (query->may_be_missing && refresh->completed[list->response_index]->response.status == 404)
         return true;
 
-    struct err *why = query->may_fail ? &(struct err){ 0 } : err;
+    struct err ignored = { 0 };
+    struct err *why = query->may_fail ? &ignored : err;
     const json_t *document = query->form->xml ? xml_as_json(refresh, list->response_index, why)
                                               : refresh_json(refresh, list->response_index, why);
     const json_t *items = query->form->items ? js_at(document, query->form->items) : document;

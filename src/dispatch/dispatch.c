@@ -648,7 +648,8 @@ static void load_slice(struct dispatch *dispatcher, struct notify_out *out)
             free_next_config(dispatcher);
             free_restored(dispatcher);
             attach_flushes(dispatcher, out);
-            OBSERVE(dispatcher, loaded);
+            if (dispatcher->options.observer.loaded)
+                dispatcher->options.observer.loaded(dispatcher->options.observer.arg);
             return;
         }
         route_alert(dispatcher, slot, ALERT_FROM_DISK, ALERT_RESENT);

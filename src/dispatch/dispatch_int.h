@@ -14,7 +14,7 @@
     do {                                                                                           \
         const struct dispatch_observer *observer = &(dispatcher)->options.observer;                \
         if (observer->callback)                                                                    \
-            observer->callback(observer->arg __VA_OPT__(, ) __VA_ARGS__);                          \
+            observer->callback(observer->arg, __VA_ARGS__);                                        \
     } while (0)
 
 /* The immutable part of a group, in one reference-counted allocation that views share. */

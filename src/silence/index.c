@@ -51,9 +51,14 @@ static struct str fold_start(struct str text, char space[static MATCHER_PREFIX_B
     size_t n = 0;
     for (size_t size; text.n > 0 && n < MATCHER_PREFIX_BYTES_MAX; text = str_from(text, size)) {
         const rune r = utf8_decode(text, &size);
-        if (r >= 0x80 && r != KELVIN_SIGN && r != LONG_S)
+        if (r == KELVIN_SIGN)
+            space[n++] = 'k';
+        else if (r == LONG_S)
+            space[n++] = 's';
+        else if (r < 0x80)
+            space[n++] = ascii_lower((char)r);
+        else
             break;
-        space[n++] = r == KELVIN_SIGN ? 'k' : r == LONG_S ? 's' : ascii_lower((char)r);
     }
     return str_of(space, n);
 }

@@ -70,11 +70,13 @@ static bool check_files(struct users *users)
 {
     struct ctl *ctl = users->ctl;
     const struct yaml_file *web = &users->files[WEB_FILE], *access = &users->files[ACCESS_FILE];
+    struct web_config config = {};
+    struct web_access_file policy = {};
     return (web_config_parse(ctl->arena, web->text, /*base=*/STR_EMPTY, /*notices=*/nullptr,
-                             &(struct web_config){}, &ctl->err) ||
+                             &config, &ctl->err) ||
             err_wrap(&ctl->err, "%s", web->path)) &&
-           (web_access_file_parse(ctl->arena, access->text, /*notices=*/nullptr,
-                                  &(struct web_access_file){}, &ctl->err) ||
+           (web_access_file_parse(ctl->arena, access->text, /*notices=*/nullptr, &policy,
+                                  &ctl->err) ||
             err_wrap(&ctl->err, "%s", access->path));
 }
 
