@@ -77,6 +77,7 @@ def builder():
             podman(
                 "import",
                 "--change=ENV SSL_CERT_FILE=/authorities.pem",
+                "--change=ENV REQUESTS_CA_BUNDLE=/authorities.pem",  # for micromamba
                 "-",
                 BASE,
                 stdin=tar.stdout,
