@@ -100,8 +100,13 @@ def test_rule_waits_for_history_only_while_a_peer_has_it():
     finishing.wait_ready(DEADLINE_S)
     eventually("the skipped rules", lambda: set(finishing.rule_health().values()) == {"ok"})
     assert not finishing.result("ALERTS[1h]")
-    results = [server.result("total[30s]", time=skipped_at) for server in (finishing, peer)]
-    assert results[0] == results[1] != []
+
+    # The last ones may follow readiness, because the peer was starting at the same time.
+    def has_all_results():
+        results = [server.result("total[30s]", time=skipped_at) for server in (finishing, peer)]
+        return results[0] == results[1] != []
+
+    eventually("the peer's results", has_all_results, 10)
 
     assert orphaned.rule_health()["total"] == "unknown"
     peer.kill()
