@@ -127,7 +127,9 @@ unpack_tool() {
     local create=(micromamba create -y -p "$root/build/toolchain/$1" -c conda-forge "${@:2}")
     echo "Unpacking ${*:2} from conda-forge into build/toolchain."
     mkdir -p build/toolchain/bin
-    "${create[@]}" >build/toolchain.log 2>&1 || fail "The download failed." build/toolchain.log "${create[*]}"
+    "${create[@]}" >build/toolchain.log 2>&1 && return
+    tail -n 15 build/toolchain.log >&2 # The build of an image does not keep the log.
+    fail "The download failed." build/toolchain.log "${create[*]}"
 }
 
 # conda-forge's GCC would use its own C library, and not find the libraries of the system. Its specs

@@ -77,7 +77,7 @@ def builder():
             podman(
                 "import",
                 "--change=ENV SSL_CERT_FILE=/authorities.pem",
-                "--change=ENV REQUESTS_CA_BUNDLE=/authorities.pem",  # for micromamba
+                "--change=ENV MAMBA_SSL_VERIFY=/authorities.pem",
                 "-",
                 BASE,
                 stdin=tar.stdout,
