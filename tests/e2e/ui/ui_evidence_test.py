@@ -49,7 +49,7 @@ def test_status_shows_replicas_that_left_and_a_tested_receiver():
     here = start(sink, "node-a", a, b)
     configured, other = start(sink, "node-b", b, a), start(sink, "node-c", c, a)
     browser.load(here.port, "#/status")
-    browser.see("3 replicas in sync")
+    browser.see("node-c", "Replicas with a problem: 1 of 3", "does not name the member", c)
 
     other.stop()
     browser.see("2 replicas in sync", "node-c", "has left the cluster")
@@ -59,7 +59,7 @@ def test_status_shows_replicas_that_left_and_a_tested_receiver():
     assert call(here.port, "POST", "/api/v2/tocsin/receivers/test", test).status == 200
     browser.refresh()
     browser.see("Replicas with a problem: 1 of 3", "node-b has left the cluster", "test sent")
-    assert "never reached" not in browser.text()
+    assert "since this replica started" not in browser.text()
 
 
 def test_routes_explain_the_muting_of_a_new_alert_although_it_once_fired():

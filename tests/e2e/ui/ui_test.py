@@ -671,12 +671,14 @@ def test_ui_link_shows_its_alerts_regardless_of_page_state(fixture, browser):
 
 @in_browser
 def test_ui_unnamed_replica_is_shown_by_address(fixture, browser):
-    gossip = f"127.0.0.1:{free_port()}"
-    server = Server(
-        BY_NAME, cluster=gossip, extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"]
-    )
+    here, there = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    flags = [f"--cluster.peer={here}", f"--cluster.peer={there}", "--cluster.settle-timeout=0s"]
+    server, other = (Server(BY_NAME, cluster=gossip, extra=flags) for gossip in (here, there))
+    browser.load(server.port, "#/status")
+    browser.see("2 replicas in sync")
+    other.stop()
     browser.load(server.port, "#/alerts")
-    browser.find(".pill", gossip + " has never reached")
+    browser.find(".pill", there + " has left the cluster")
 
 
 @in_browser
