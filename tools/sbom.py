@@ -66,10 +66,15 @@ def installed_packages(root):
     }
 
 
-def debian_component(package, texts):
+def debian_component(package, texts, owners):
+    """`owners` has the first package with each license text. The others link to its file."""
     name = package.name
-    shutil.copyfile(Path(package.root, "usr/share/doc", name, "copyright"), texts / name)
-    licenses = license_names((texts / name).read_text("utf-8", "replace"))
+    text = Path(package.root, "usr/share/doc", name, "copyright").read_bytes()
+    if owners.setdefault(text, name) == name:
+        (texts / name).write_bytes(text)
+    else:
+        (texts / name).symlink_to(owners[text])
+    licenses = license_names(text.decode("utf-8", "replace"))
 
     # Advisories name source packages. Syft reads those from the URL, and Trivy from properties.
     vendor, release = distribution()
@@ -121,6 +126,7 @@ def main(root, directory, *names):
     project = (SOURCE / "CMakeLists.txt").read_text("utf-8")
     version = re.search(r"project\(tocsin VERSION (\S+)", project)[1]
     tocsin = component("tocsin", version, f"pkg:generic/tocsin@{version}", ["Apache-2.0"])
+    owners = {}
     document = {
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
@@ -128,7 +134,7 @@ def main(root, directory, *names):
         "metadata": {"component": tocsin | {"type": "application"}},
         "components": [
             {"bom-ref": vendor, "type": "operating-system", "name": vendor, "version": release},
-            *(debian_component(package, texts) for package in packages),
+            *(debian_component(package, texts, owners) for package in packages),
             *npm_components(texts),
         ],
     }
