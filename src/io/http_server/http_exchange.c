@@ -3,7 +3,8 @@
  * libmicrohttpd makes all calls on the connection's pool thread. It calls exchange_begin() with the
  * raw request target. It then calls exchange_access() with the headers, with each chunk of the
  * body, when the request is complete, and whenever the connection is resumed. Finally it calls
- * exchange_end().
+ * exchange_end(). Version 0.9.75 omits that call after a second error in one request, so the
+ * connection owns the exchange, and ends it when it closes.
  *
  * - X1: The request is copied into the exchange's arena, so it stays valid for its owner even if
  *   the connection is lost.
@@ -248,11 +249,16 @@ static void conn_open(struct worker *worker, struct MHD_Connection *mhd, void **
     mutex_unlock(&server->lock);
 }
 
+static void end_request(struct conn *conn);
+
 /* Frees the state of a closed connection. A watchdog probe has none. */
 static void conn_close(struct worker *worker, void **context)
 {
     struct http_server *server = worker->server;
     struct conn *conn = *context;
+    if (conn)
+        end_request(conn);
+
     mutex_lock(&server->lock);
     worker->closed++;
     if (conn) {
@@ -296,10 +302,11 @@ static struct conn *conn_of(struct MHD_Connection *mhd)
 
 /* Suspends the connection until the owner returns the exchange, and returns true. After the
  * shutdown grace period it returns false instead: the exchange is then either done already, or it
- * is abandoned and *context is NULL. */
-static bool suspend_connection(struct exchange *exchange, void **context)
+ * is abandoned and conn->exchange is NULL. */
+static bool suspend_connection(struct exchange *exchange)
 {
     struct http_server *server = exchange->server;
+    struct conn *conn = exchange->conn;
     mutex_lock(&server->lock);
     if (server->grace_expired) {
         int expected = EXCHANGE_HANDLING;
@@ -309,15 +316,15 @@ static bool suspend_connection(struct exchange *exchange, void **context)
         bool abandoned =
             atomic_compare_exchange_strong(&exchange->state, &expected, EXCHANGE_ABANDONED);
         if (abandoned)
-            *context = NULL;
+            conn->exchange = NULL;
         mutex_unlock(&server->lock);
         if (!abandoned)
             http_server_release(server);
         return false;
     }
 
-    exchange->conn->was_suspended = true;
-    exchange->conn->awaited = exchange;
+    conn->was_suspended = true;
+    conn->awaited = exchange;
     server->suspended_count++;
 
     /* The state changes under the lock, or http_server_stop() could miss this connection. */
@@ -954,6 +961,9 @@ void *exchange_begin(void *arg, const char *uri, struct MHD_Connection *mhd)
     struct http_request *req = &exchange->pub.request;
     exchange->mhd = mhd;
     exchange->conn = conn_of(mhd);
+    end_request(exchange->conn);
+    exchange->conn->exchange = exchange;
+    exchange->conn->has_request = true;
     exchange->client_ip = exchange->conn->client_ip;
     exchange->local_port = exchange->conn->local_port;
     exchange->pub.is_plain_loopback = exchange->conn->is_on_loopback && !exchange->conn->handshake;
@@ -981,7 +991,7 @@ void *exchange_begin(void *arg, const char *uri, struct MHD_Connection *mhd)
     req->peer = arena_str(&exchange->arena, str_c(exchange->conn->peer));
     req->body = STR_EMPTY;
     req->host = STR_EMPTY;
-    return exchange;
+    return NULL;
 }
 
 struct header_list {
@@ -1139,7 +1149,7 @@ static struct request_facts gather_facts(struct exchange *exchange)
 
 /* Applies the rate limit and authentication. Returns true if the connection was suspended for a
  * password check. */
-static bool authenticate(struct exchange *exchange, void **context)
+static bool authenticate(struct exchange *exchange)
 {
     struct http_server *server = exchange->server;
     exchange->auth =
@@ -1164,7 +1174,7 @@ static bool authenticate(struct exchange *exchange, void **context)
         atomic_store(&exchange->state, EXCHANGE_HANDLING);
         set_phase(exchange->conn, CONN_HANDLED);
         if (password_worker_submit(server->password_worker, &exchange->password_check))
-            return suspend_connection(exchange, context);
+            return suspend_connection(exchange);
 
         /* The check was not queued, so there is no result to wait for. */
         exchange->stage = STAGE_HEADERS;
@@ -1304,28 +1314,29 @@ static enum MHD_Result call_handler(struct exchange *exchange)
 }
 
 /* Suspends the connection until the exchange is finished (X4), or responds if it cannot wait. */
-static enum MHD_Result wait_for_owner(struct exchange *exchange, void **context)
+static enum MHD_Result wait_for_owner(struct exchange *exchange)
 {
     struct conn *conn = exchange->conn;
     if (atomic_load(&exchange->state) == EXCHANGE_DONE)
         return send_response(exchange);
-    if (suspend_connection(exchange, context))
+    if (suspend_connection(exchange))
         return MHD_YES;
-    /* The grace period of a shutdown is over. *context is NULL if the exchange was abandoned. */
-    return *context ? send_response(exchange) : send_timeout_response(conn);
+    /* The grace period of a shutdown is over, and may have abandoned the exchange. */
+    return conn->exchange ? send_response(exchange) : send_timeout_response(conn);
 }
 
 enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const char *url,
                                 const char *method, const char *version, const char *upload,
                                 size_t *upload_bytes, void **context)
 {
-    struct exchange *exchange = *context;
     struct conn *conn = conn_of(mhd);
+    struct exchange *exchange = conn->exchange;
     (void)arg;
     (void)url;
+    (void)context;
 
     if (complete_resume(conn)) { /* The exchange was abandoned while suspended. */
-        *context = NULL;
+        conn->exchange = NULL;
         return send_timeout_response(conn);
     }
     if (!exchange) { /* The exchange was abandoned, but its body is still arriving. */
@@ -1339,9 +1350,9 @@ enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const cha
             return MHD_NO;
         if (!read_headers(exchange, method, version))
             return send_response(exchange); /* Nothing after this request is read. */
-        if (authenticate(exchange, context))
-            return MHD_YES; /* The connection is suspended until the password has been checked. */
-        if (!*context)      /* A shutdown abandoned the exchange during the password check. */
+        if (authenticate(exchange))
+            return MHD_YES;  /* The connection is suspended until the password has been checked. */
+        if (!conn->exchange) /* A shutdown abandoned the exchange during the password check. */
             return send_timeout_response(conn);
         if (exchange->stage != STAGE_VERIFY_PASSWORD)
             return start_body(exchange);
@@ -1358,7 +1369,7 @@ enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const cha
             return receive_body(exchange, upload, upload_bytes);
         return exchange->is_rejected ? send_response(exchange) : call_handler(exchange);
     case STAGE_HANDLE:
-        return wait_for_owner(exchange, context);
+        return wait_for_owner(exchange);
     case STAGE_RESPONDED:
         *upload_bytes = 0;
         return MHD_YES;
@@ -1398,13 +1409,14 @@ static bool detach_exchange(struct exchange *exchange)
     return abandoned;
 }
 
-void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
-                  enum MHD_RequestTerminationCode code)
+/* Does nothing if the connection has no request. */
+static void end_request(struct conn *conn)
 {
-    struct http_server *server = arg;
-    struct conn *conn = conn_of(mhd);
-    struct exchange *exchange = *context;
-    (void)code;
+    if (!conn->has_request)
+        return;
+
+    struct http_server *server = conn->server;
+    struct exchange *exchange = conn->exchange;
     if (complete_resume(conn))
         /* The connection failed before it could send the 503 for the abandoned exchange. */
         exchange = NULL;
@@ -1417,7 +1429,8 @@ void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
 
     set_phase(conn, CONN_IDLE);
     propagate_half_close(conn);
-    *context = NULL;
+    conn->exchange = NULL;
+    conn->has_request = false;
     if (exchange && !detach_exchange(exchange))
         exchange_release(exchange);
 
@@ -1426,4 +1439,13 @@ void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
         cond_broadcast(&server->activity_ended);
         mutex_unlock(&server->lock);
     }
+}
+
+void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
+                  enum MHD_RequestTerminationCode code)
+{
+    (void)arg;
+    (void)context;
+    (void)code;
+    end_request(conn_of(mhd));
 }

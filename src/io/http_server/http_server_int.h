@@ -90,6 +90,10 @@ struct conn {
     /* Bytes that the client had acknowledged at the last check. Protected by the server lock. */
     uint64_t acked_bytes;
 
+    /* A request has begun and not ended. `exchange` is NULL if it was abandoned. Pool thread only. */
+    bool has_request;
+    struct exchange *exchange;
+
     /* The exchange while the connection is suspended. Protected by the server lock. */
     struct exchange *awaited;
 

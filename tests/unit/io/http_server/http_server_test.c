@@ -1064,6 +1064,15 @@ static void invalid_content_length_is_rejected(void **state)
     assert_int_equal(atomic_load(&requests_handled), 0);
 }
 
+/* Version 0.9.75 rejects both the cookie and the length, and then does not report the end. */
+static void http_request_with_two_errors_ends_with_its_connection(void **state)
+{
+    (void)state;
+    start_default_server();
+    (void)round_trip("POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: x\r\nCookie: a=\"\r\n\r\n");
+    assert_true(http_server_stop(server, FIXTURE_DEADLINE_MS));
+}
+
 /* libmicrohttpd accepts chunk line endings that a proxy would not, so the two could disagree about
  * where the next request starts. */
 static void http_connection_closes_after_chunked_request(void **state)
@@ -1348,6 +1357,7 @@ int main(void)
         TEST(ambiguous_http_headers_are_rejected),
         TEST(unusual_but_unambiguous_http_headers_are_accepted),
         TEST(invalid_content_length_is_rejected),
+        TEST(http_request_with_two_errors_ends_with_its_connection),
         TEST(http_connection_closes_after_chunked_request),
         TEST(http_server_stops_cleanly_despite_misbehaving_clients),
         TEST(denied_request_is_answered_before_its_body),
