@@ -2,8 +2,6 @@
  * most frequent values of the most frequent names, and the number of the others. */
 #include "api/alertmanager/summary_int.h"
 
-#include "base/mem.h"
-
 #define NAMES_MAX  48
 #define VALUES_MAX 8
 
@@ -34,39 +32,44 @@ static struct label_count *count_alert(struct map *counts, struct arena *arena, 
     return count;
 }
 
-static int by_alerts(const void *a, const void *b)
+static bool precedes(const struct label_count *x, const struct label_count *y)
 {
-    const struct label_count *x = *(struct label_count *const *)a;
-    const struct label_count *y = *(struct label_count *const *)b;
     if (x->alerts != y->alerts)
-        return x->alerts > y->alerts ? -1 : 1;
+        return x->alerts > y->alerts;
     if (x->values.count != y->values.count)
-        return x->values.count < y->values.count ? -1 : 1;
+        return x->values.count < y->values.count;
     if (x->critical != y->critical)
-        return x->critical > y->critical ? -1 : 1;
-    return str_cmp(x->text, y->text);
+        return x->critical > y->critical;
+    return str_cmp(x->text, y->text) < 0;
 }
 
-/* Returns all entries of the map, the most frequent first. The caller frees the array. */
-static struct label_count **sorted_counts(const struct map *counts)
+/* Finds the most frequent entries of the map, in that order, and returns their number. */
+static size_t find_first(const struct map *counts, const struct label_count **first, size_t limit)
 {
-    struct label_count **sorted = mem_alloc_array(counts->count, sizeof(struct label_count *));
-    size_t cursor = 0;
-    for (size_t i = 0; i < counts->count; i++)
-        sorted[i] = map_next(counts, &cursor);
-    mem_sort(sorted, counts->count, sizeof(struct label_count *), by_alerts);
-    return sorted;
+    size_t found = 0, cursor = 0;
+    for (const struct label_count *count; (count = map_next(counts, &cursor)) != NULL;) {
+        if (found < limit)
+            found++;
+        else if (!precedes(count, first[limit - 1]))
+            continue;
+        size_t at = found - 1;
+        for (; at > 0 && precedes(count, first[at - 1]); at--)
+            first[at] = first[at - 1];
+        first[at] = count;
+    }
+    return found;
 }
 
 static void write_label(struct json_writer *w, const struct label_count *name)
 {
-    struct label_count **values = sorted_counts(&name->values);
+    const struct label_count *values[VALUES_MAX];
+    const size_t values_count = find_first(&name->values, values, VALUES_MAX);
     jw_object(w);
     jw_kv(w, STR("name"), name->text);
     jw_kv_u64(w, STR("count"), name->alerts);
     jw_kv_u64(w, STR("valuesTotal"), name->values.count);
     jw_key_array(w, STR("values"));
-    for (size_t i = 0; i < name->values.count && i < VALUES_MAX; i++) {
+    for (size_t i = 0; i < values_count; i++) {
         if (values[i]->text.n > TEXT_BYTES_MAX)
             continue;
         jw_object(w);
@@ -78,7 +81,6 @@ static void write_label(struct json_writer *w, const struct label_count *name)
     }
     jw_array_end(w);
     jw_object_end(w);
-    mem_free(values);
 }
 
 void summary_write_labels(struct listing *listing, const struct summary_group *group)
@@ -96,16 +98,18 @@ void summary_write_labels(struct listing *listing, const struct summary_group *g
     }
 
     struct json_writer *w = &listing->json;
-    struct label_count **names = sorted_counts(&counts);
+    const struct label_count *names[NAMES_MAX];
+    const size_t names_count = find_first(&counts, names, NAMES_MAX);
     jw_kv_u64(w, STR("count"), group->alerts_count);
     jw_kv_u64(w, STR("labelsTotal"), counts.count);
     jw_key_array(w, STR("labels"));
-    for (size_t i = 0; i < counts.count; i++) {
-        if (i < NAMES_MAX && names[i]->text.n <= TEXT_BYTES_MAX && !api_cancelled(listing->call))
+    for (size_t i = 0; i < names_count && !api_cancelled(listing->call); i++)
+        if (names[i]->text.n <= TEXT_BYTES_MAX)
             write_label(w, names[i]);
-        map_deinit(&names[i]->values);
-    }
     jw_array_end(w);
-    mem_free(names);
+
+    size_t cursor = 0;
+    for (struct label_count *name; (name = map_next(&counts, &cursor)) != NULL;)
+        map_deinit(&name->values);
     map_deinit(&counts);
 }
