@@ -90,7 +90,7 @@ struct conn {
     /* Bytes that the client had acknowledged at the last check. Protected by the server lock. */
     uint64_t acked_bytes;
 
-    /* A request has begun and not ended. `exchange` is NULL if it was abandoned. Pool thread only. */
+    /* A request is in progress. `exchange` is NULL if it was abandoned. Pool thread only. */
     bool has_request;
     struct exchange *exchange;
 
