@@ -25,8 +25,8 @@
 /* The length of the parts of the downtime. Two replicas record an alert event within this time. */
 #define SLOT_MS 10000
 
-/* A peer whose clock differs by more than this has its own times for the same incidents, so they
- * would be listed twice. */
+/* A peer whose clock differs by more than this has its own times for the same events. An incident
+ * would be listed twice, and a notification could be credited to another incident. */
 #define CLOCK_SKEW_MAX_MS 30000
 
 struct period {
@@ -408,8 +408,9 @@ bool history_catch_up_receive(struct history_catch_up *catch_up, wall_ms now, st
     /* A delay only lengthens the period in which the page can have been written. */
     const struct page_end end = read_page_end(page, now);
     if (end.clock < peer->requested_at - CLOCK_SKEW_MAX_MS || end.clock > now + CLOCK_SKEW_MAX_MS) {
-        peer->shares_alerts = false;
         map64_remove(&catch_up->sharing, str_hash(buf_view(&peer->name), 0));
+        finish_peer(catch_up, now, peer);
+        return true;
     }
 
     struct page_reader reader = { .catch_up = catch_up, .peer = peer, .now = now };

@@ -10,7 +10,8 @@
  * from a single peer, without the changes that the history has at about the same time. The record
  * of an incident from the downtime can be written later. Records merge, so any peer may supply
  * those. The texts follow the other events of each page, and come from a single peer too.
- * A peer whose clock differs from the local one supplies none of these.
+ *
+ * A peer whose clock differs from the local one supplies nothing.
  *
  * formats/history.md describes the messages. The thread that owns the history calls all
  * functions. */

@@ -383,7 +383,7 @@ static void later_record_is_accepted_only_for_an_earlier_incident(void **state)
 /* A peer offers a firing and a notification from the downtime, and then broadcasts a record. With a
  * wrong clock, its times do not match those of the other replicas, so only the notification is
  * stored. A slow exchange is not a wrong clock, and neither is a page of an earlier version. */
-static void peer_with_a_wrong_clock_supplies_no_alert_events(void **state)
+static void peer_with_a_wrong_clock_supplies_no_events(void **state)
 {
     (void)state;
     static const struct {
@@ -419,7 +419,10 @@ static void peer_with_a_wrong_clock_supplies_no_alert_events(void **state)
         history_catch_up_request(catch_up, received_at, STR("self"), &repeated);
         assert_true(history_catch_up_receive(catch_up, received_at, buf_view(&page)));
 
-        expect_in_order(local, /*firings=*/cases[i].is_accepted, /*notifications=*/1);
+        expect_in_order(local, /*firings=*/cases[i].is_accepted,
+                        /*notifications=*/cases[i].is_accepted);
+        assert_int_equal(history_catch_up_request(catch_up, received_at, STR("self"), &request).n,
+                         0);
 
         const size_t fetched_bytes = history_extent(local).bytes;
         history_write(&broadcast,
@@ -453,7 +456,7 @@ int main(void)
         cmocka_unit_test(peer_that_joins_after_five_minutes_supplies_no_firings),
         cmocka_unit_test(truncated_request_gets_no_page),
         cmocka_unit_test(later_record_is_accepted_only_for_an_earlier_incident),
-        cmocka_unit_test(peer_with_a_wrong_clock_supplies_no_alert_events),
+        cmocka_unit_test(peer_with_a_wrong_clock_supplies_no_events),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
