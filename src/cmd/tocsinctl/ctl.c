@@ -16,6 +16,7 @@
 #include "io/os/fs_posix.h"
 #include "io/os/systemd.h"
 #include "promql/promql.h"
+#include "server/runtime/features.h"
 
 #include <errno.h>
 #include <math.h>
@@ -359,19 +360,17 @@ static bool read_server_variables(struct ctl *ctl)
            err_set(&ctl->err, ERR_INVALID, "TOCSIN_CONFIG_EXPAND_ENV must be true or false");
 }
 
-/* Applies --enable-feature. Alertmanager features that affect only the server are accepted and
- * ignored. `check` takes the settings of any server, so it ignores all other names. */
+/* Applies --enable-feature. Features that affect only the server are accepted and ignored. `check`
+ * takes the settings of any server, so it ignores unknown names, but rejects a list with which no
+ * server starts. */
 static bool read_features(struct ctl *ctl)
 {
     const bool is_check = command_line_leaf(ctl->line) == &check_files_command;
     if (is_check && !read_server_variables(ctl))
         return false;
+    if (is_check && !features_parse(&(struct features){}, ctl->flags.enable_features, &ctl->err))
+        return err_wrap(&ctl->err, "error parsing the feature flag list");
 
-    static const struct str server_only[] = {
-        STR_INIT("alert-names-in-metrics"), STR_INIT("receiver-name-in-metrics"),
-        STR_INIT("group-key-in-metrics"),   STR_INIT("auto-gomemlimit"),
-        STR_INIT("event-recorder"),         STR_INIT("muted-alerts-in-nflog"),
-    };
     bool classic = false, utf8 = false;
     for (size_t i = 0; i < ctl->flags.enable_features.n; i++) {
         struct str rest = ctl->flags.enable_features.v[i], name;
@@ -382,8 +381,7 @@ static bool read_features(struct ctl *ctl)
                 classic = true;
             else if (str_eq(name, STR("utf8-strict-mode")))
                 utf8 = true;
-            else if (!str_among(server_only, ARRAY_LEN(server_only), name) &&
-                     !read_promql_feature(ctl, name) && !is_check)
+            else if (!read_promql_feature(ctl, name) && !feature_is_known(name) && !is_check)
                 return err_set(&ctl->err, ERR_INVALID,
                                "error parsing the feature flag list: unknown option '%.*s' for "
                                "--enable-feature",

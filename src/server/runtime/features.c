@@ -105,23 +105,34 @@ static const struct {
     { "xor2-encoding", NONE, NULL },
 };
 
+static_assert(ARRAY_LEN(known_features) < 64, "features.named has a bit for each");
+
+/* Returns the index of a name in known_features, or the length of that table. */
+static size_t find_feature(struct str name)
+{
+    size_t i = 0;
+    while (i < ARRAY_LEN(known_features) && !str_eq(name, str_c(known_features[i].name)))
+        i++;
+    return i;
+}
+
+bool feature_is_known(struct str name)
+{
+    return find_feature(name) < ARRAY_LEN(known_features);
+}
+
 static void enable_feature(struct features *features, struct str name)
 {
-    for (size_t i = 0; i < ARRAY_LEN(known_features); i++) {
-        if (!str_eq(name, str_c(known_features[i].name)))
-            continue;
-        if (known_features[i].feature != NONE)
-            features->on |= 1u << known_features[i].feature;
-        else
-            log_warn(known_features[i].warning
-                         ? known_features[i].warning
-                         : "Ignoring feature flag that has no effect in tocsin",
-                     LOG_STR("feature", name));
+    const size_t i = find_feature(name);
+    if (i == ARRAY_LEN(known_features)) {
+        if (name.n)
+            features->unknown = name;
         return;
     }
 
-    if (name.n)
-        features->unknown = name;
+    features->named |= UINT64_C(1) << i;
+    if (known_features[i].feature != NONE)
+        features->on |= 1u << known_features[i].feature;
 }
 
 bool features_parse(struct features *features, struct str_list lists, struct err *err)
@@ -172,7 +183,14 @@ enum matcher_mode features_matcher_mode(const struct features *features)
 
 void features_log(const struct features *features)
 {
-    for (size_t i = 0; i < ARRAY_LEN(known_features); i++)
-        if (known_features[i].feature != NONE && feature_on(features, known_features[i].feature))
-            log_warn(known_features[i].warning);
+    for (size_t i = 0; i < ARRAY_LEN(known_features); i++) {
+        if (!(features->named >> i & 1))
+            continue;
+        const char *warning = known_features[i].warning;
+        if (known_features[i].feature != NONE)
+            log_warn(warning);
+        else
+            log_warn(warning ? warning : "Ignoring feature flag that has no effect in tocsin",
+                     LOG_CSTR("feature", known_features[i].name));
+    }
 }

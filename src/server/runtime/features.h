@@ -40,6 +40,7 @@ enum feature {
 
 struct features {
     uint32_t on;        /* One bit for each enum feature. */
+    uint64_t named;     /* One bit for each known name, including those without effect. */
     struct str unknown; /* The last unrecognized name, or empty. */
 };
 static inline bool feature_on(const struct features *features, enum feature which)
@@ -47,8 +48,11 @@ static inline bool feature_on(const struct features *features, enum feature whic
     return (features->on >> which & 1u) != 0;
 }
 
-/* Parses lists of comma-separated names. Prometheus features that have no effect in tocsin are
- * accepted with a warning. Returns false with ERR_INVALID if two features exclude each other. */
+/* Returns true if the server accepts a name, even one that has no effect. */
+bool feature_is_known(struct str name);
+
+/* Parses lists of comma-separated names. Returns false with ERR_INVALID if two features exclude
+ * each other. */
 MUST_CHECK bool features_parse(struct features *features, struct str_list lists, struct err *err);
 
 /* Handles an unknown feature name. Without the Prometheus component, it fails with ERR_INVALID, as
@@ -60,7 +64,7 @@ MUST_CHECK bool features_check_names(const struct features *features, bool has_p
 /* Returns the matcher syntax that classic-mode or utf8-strict-mode selects. */
 enum matcher_mode features_matcher_mode(const struct features *features);
 
-/* Logs one warning for each enabled feature. */
+/* Logs one warning for each known name that was given. */
 void features_log(const struct features *features);
 
 #endif

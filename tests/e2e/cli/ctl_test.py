@@ -885,6 +885,22 @@ def test_tocsinctl_feature_flags_select_the_matcher_parser():
         assert code == 1 and why in err, err
 
 
+def test_commands_take_the_feature_list_of_a_server():
+    directory = scratch()
+    with open(f"{directory}/rules.yml", "w") as file:
+        file.write("groups: [{name: g, rules: [{record: a, expr: up}]}]\n")
+
+    def check(features, *command):
+        return run([TOCSINCTL, f"--enable-feature={features}", *command], cwd=directory)
+
+    for command in (["check", "rules", "rules.yml"], ["check", "rules.yml"]):
+        code, _, err = check("exemplar-storage,metadata-wal-records,event-recorder", *command)
+        assert (code, err) == (0, "")
+
+    code, _, err = check("auto-recording-metadata,type-and-unit-labels", "check", "rules.yml")
+    assert code != 0 and "auto-recording-metadata is not supported" in err, err
+
+
 def test_tocsinctl_warns_once_of_server_version_mismatch():
     s = Session(TOCSINCTL, int(time.time()))
     assert ctl(s, "alert")[::2] == (0, "")
