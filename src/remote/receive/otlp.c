@@ -1185,6 +1185,8 @@ void receiver_write_otlp(struct receiver *receiver, const struct otlp_settings *
             out->status = 204;
     }
     receiver_count(receiver, out);
+    if (out->dropped_points)
+        receiver_report_dropped(receiver, out, now);
 
     arena_deinit(&ingest.resource.arena);
     mem_free(space);

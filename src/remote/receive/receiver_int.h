@@ -10,4 +10,8 @@ struct otlp_totals *receiver_totals_of(struct receiver *receiver);
 /* Adds the written counts of a response to the metrics. */
 void receiver_count(struct receiver *receiver, const struct write_response *response);
 
+/* Counts the dropped data points of a response, and logs their cause at most once a minute. */
+void receiver_report_dropped(struct receiver *receiver, const struct write_response *response,
+                             wall_ms now);
+
 #endif

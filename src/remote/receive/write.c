@@ -8,6 +8,7 @@
  * - W2: The cache key determines the series. It covers the encoded labels in 1.0, and the
  *   referenced strings and the metadata in 2.0. A cached series was therefore validated when it was
  *   inserted. */
+#include "base/log.h"
 #include "base/mem.h"
 #include "base/utf8.h"
 #include "base/wire/pb.h"
@@ -22,6 +23,7 @@
 #include "remote/receive/window_int.h"
 
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 
 #define EXEMPLAR_LABELS_MAX    128
@@ -29,6 +31,8 @@
 #define GROUP_SERIES_MAX       64
 #define SPARE_BUFFERS_MAX      8
 #define SPARE_BUFFER_BYTES_MAX (4u << 20)
+
+#define DROP_WARNING_INTERVAL_MS 60000
 
 struct receiver {
     struct receiver_options options;
@@ -43,6 +47,8 @@ struct receiver {
     struct mutex spares_lock;
     struct buf spares[SPARE_BUFFERS_MAX];
     size_t spares_count;
+
+    _Atomic int64_t warned_interval; /* The last warning's time / DROP_WARNING_INTERVAL_MS. */
     struct receive_stats {
         struct counter samples, histograms, exemplars, invalid, dropped_points;
     } stats;
@@ -1046,8 +1052,16 @@ void receiver_count(struct receiver *receiver, const struct write_response *resp
     counter_add_shared(&receiver->stats.samples, response->written[WRITE_SAMPLES]);
     counter_add_shared(&receiver->stats.histograms, response->written[WRITE_HISTOGRAMS]);
     counter_add_shared(&receiver->stats.exemplars, response->written[WRITE_EXEMPLARS]);
-    if (response->dropped_points)
-        counter_add_shared(&receiver->stats.dropped_points, response->dropped_points);
+}
+
+void receiver_report_dropped(struct receiver *receiver, const struct write_response *response,
+                             wall_ms now)
+{
+    counter_add_shared(&receiver->stats.dropped_points, response->dropped_points);
+    const int64_t interval = now / DROP_WARNING_INTERVAL_MS;
+    if (atomic_exchange(&receiver->warned_interval, interval) != interval)
+        log_warn("Dropped data points of an OTLP request",
+                 LOG_INT("count", response->dropped_points), LOG_STR("err", response->text));
 }
 
 struct otlp_totals *receiver_totals_of(struct receiver *receiver)

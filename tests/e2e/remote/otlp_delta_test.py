@@ -9,7 +9,7 @@ import os
 import sys
 import time
 
-from harness.base import ROOT, TOCSIN, call, run, scratch, skip_missing
+from harness.base import ROOT, TOCSIN, call, run, scratch, skip_missing, wait_for
 from harness.tsdb_lib import Store, metric
 
 SDK = os.path.join(ROOT, "build", "opentelemetry")
@@ -83,6 +83,7 @@ def test_delta_without_a_feature_is_a_partial_success():
     assert partial["rejectedDataPoints"] == "1" and '"orders"' in partial["errorMessage"]
     assert store.get("/api/v1/query", query="queue")["result"][0]["value"][1] == "8"
     assert metric(store.port, "tocsin_otlp_dropped_data_points_total") == 1
+    wait_for("the metric's name in the log", lambda: r"metric \"orders\"" in store.output())
 
     # One resource, scope and metric, which is a delta sum with one empty data point.
     request = bytes.fromhex("0a0a 1208 1206 3a04 0a00 1001")
