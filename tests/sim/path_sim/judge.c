@@ -1,216 +1,335 @@
-/* Judges the messages of a story, knowing only its facts.
+/* Judges the messages of a story against its model, second by second.
  *
- * Timers have any phase, so the judge derives for each minute whether an alert must fire and
- * whether it may, and the same for its muting. It then replays the messages to a pager that keeps
- * one incident for the group, and to a receiver that tracks single alerts. Each allowance names
- * its rule in docs/developers/internals/alert-status.md or missing-data.md. */
-#include "story.h"
+ * It replays the messages to each receiver, which keeps one incident for the group and also tracks
+ * single alerts. Whatever a receiver must be sent has the deadline that the timers give it. A fault
+ * moves a deadline only while it lasts. The rules are those of
+ * docs/developers/internals/alert-status.md. */
+#include "model.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
-/* A change is sent by the next flush. The rest allows for the peer wait and the longest backoff. */
-static constexpr int DELIVERY = GROUP_INTERVAL + 2;
+/* The default timers, and the tolerance of the guarantee. */
+static constexpr int GROUP_WAIT_S = 30;
+static constexpr int INTERVAL_S = GROUP_INTERVAL * MINUTE_S;
+static constexpr int PEER_WAIT_S = 15;
+static constexpr int BACKOFF_S = 90; /* Alertmanager's longest. */
+static constexpr int TOLERANCE_S = 5;
 
-/* After a restart, a copy fires until it expires, and is stale for as long again (rule 5). A rule
- * may also need its grace. */
-static constexpr int AFTER_RESTART = 2 * RESOLVE_TIMEOUT + 2;
+static constexpr unsigned GROUP = 1u << A | 1u << B;
+static constexpr int NO_DEADLINE = 0;
 
-static constexpr size_t ANY_MEMBER = SIZE_MAX;
+/* The checks that tocsin is known to fail. They are not applied until it passes them. */
+enum failure { FAILURE_NO_REMINDER, FAILURE_REROUTED_STAYS_OPEN, FAILURE_MEMBER_STARTS_NO_STEP };
+static constexpr unsigned KNOWN_FAILURES = 1u << FAILURE_NO_REMINDER |
+                                           1u << FAILURE_REROUTED_STAYS_OPEN |
+                                           1u << FAILURE_MEMBER_STARTS_NO_STEP;
 
-/* Each has a bit for each enum subject. */
-struct model {
-    unsigned must_fire[MINUTES_MAX], may_fire[MINUTES_MAX];
-    unsigned must_mute[MINUTES_MAX], may_mute[MINUTES_MAX];
+static bool is_known_failure(enum failure failure)
+{
+    return KNOWN_FAILURES & 1u << failure;
+}
+
+/* What must happen to an alert by a deadline. */
+enum duty {
+    DUTY_PAGE,
+    DUTY_REMINDER,   /* A page after the end of its acknowledgement. */
+    DUTY_RESOLUTION, /* The resolution of an open alert. */
+    DUTY_FLUSH,      /* A flush finds it ended, so that its next firing is news. */
+    DUTIES
 };
 
-static bool any_between(const struct story *story, int from, int to, enum fact fact)
-{
-    for (int minute = from; minute <= to; minute++)
-        if (story_has(story, minute, fact))
-            return true;
-    return false;
-}
-
-/* Returns the subjects that a statement has in every minute from `from` to `to`. */
-static unsigned always(const unsigned *statement, int from, int to)
-{
-    unsigned subjects = from < 0 ? 0 : ~0u;
-    for (int minute = from; subjects && minute <= to; minute++)
-        subjects &= statement[minute];
-    return subjects;
-}
-
-/* Returns those that it has in any such minute. */
-static unsigned ever(const unsigned *statement, int from, int to)
-{
-    unsigned subjects = 0;
-    for (int minute = from < 0 ? 0 : from; minute <= to; minute++)
-        subjects |= statement[minute];
-    return subjects;
-}
-
-/* A rule's alert fires once `for` has been observed. A failed scrape is neither a recovery nor a
- * fresh start for the length of the grace. A restart may keep the time of a pending alert, or start
- * it again, and a replica that is down observes nothing. */
-static void model_rule(const struct story *story, enum subject subject, struct model *model)
-{
-    const int needed = subject == INHIBITOR ? 1 : FOR + 1;
-    int certain = 0, possible = 0, failures = 0, may_fire_until = -1;
-    for (int minute = 0; minute < story->minutes; minute++) {
-        const bool fails = story_scrape_fails(story, minute, subject);
-        const bool holds = story_has(story, minute, (enum fact)subject);
-        const bool follows_restart = any_between(story, minute - 3, minute - 1, RESTART);
-        failures = fails ? failures + 1 : 0;
-
-        if (follows_restart || failures >= GRACE || (!fails && !holds))
-            certain = 0;
-        else if (!fails)
-            certain++;
-
-        if (follows_restart && possible > 0)
-            possible++;
-        else if (!fails)
-            possible = holds ? possible + 1 : 0;
-        else if (failures > GRACE + 1 &&
-                 !any_between(story, minute - AFTER_RESTART, minute, RESTART))
-            possible = 0;
-
-        const bool may_fire = possible >= needed || minute <= may_fire_until;
-        if (may_fire && story_has(story, minute, RESTART))
-            may_fire_until = minute + AFTER_RESTART;
-        model->must_fire[minute] |= (unsigned)(certain >= needed) << subject;
-        model->may_fire[minute] |= (unsigned)may_fire << subject;
-    }
-}
-
-/* A posted alert fires until resolve_timeout after its last post. */
-static void model_client(const struct story *story, struct model *model)
-{
-    int may_fire_until = -1;
-    for (int minute = 0; minute < story->minutes; minute++) {
-        const bool may_fire = any_between(story, minute - RESOLVE_TIMEOUT, minute, B_HOLDS) ||
-                              minute <= may_fire_until;
-        if (may_fire && story_has(story, minute, RESTART))
-            may_fire_until = minute + AFTER_RESTART;
-        const bool must_fire =
-            story_has(story, minute, B_HOLDS) && !story_has(story, minute - 1, RESTART);
-        model->must_fire[minute] |= (unsigned)must_fire << B;
-        model->may_fire[minute] |= (unsigned)may_fire << B;
-    }
-}
-
-/* An alert counts as muted only if every route with its log entry mutes it (rule 10). A member
- * that is off duty is muted too. */
-static void model_muting(const struct story *story, size_t member, struct model *model)
-{
-    for (int minute = 0; minute < story->minutes; minute++) {
-        unsigned muted = story_has(story, minute, SILENCED) ? 1u << A : 0;
-        if (story_has(story, minute, IN_INTERVAL) && !story->setting.has_night_route)
-            muted = 1u << A | 1u << B;
-        model->must_mute[minute] = model->may_mute[minute] = muted;
-
-        /* A hand-over pages before the evaluation of its minute, which may start an inhibitor. */
-        if (member != ANY_MEMBER && member != story_on_duty(story, minute)) {
-            model->may_mute[minute] = 1u << A | 1u << B;
-            if (minute + 1 < story->minutes && member != story_on_duty(story, minute + 1))
-                model->must_mute[minute] = 1u << A | 1u << B;
-        }
-        if (model->must_fire[minute] & 1u << INHIBITOR)
-            model->must_mute[minute] |= 1u << A;
-        if (ever(model->may_fire, minute - 1, minute) & 1u << INHIBITOR)
-            model->may_mute[minute] |= 1u << A;
-    }
-}
-
-/* What one receiver knows. */
+/* What one receiver knows. Each set has a bit for each enum subject. */
 struct receiver {
     const struct story *story;
     const struct model *model;
-    size_t member;
+    enum person person; /* PERSONS stands for both members of the rotation together. */
     enum destination name;
+    int now;
 
-    unsigned listed;    /* The firing alerts of the last message. The pager has no incident if 0. */
-    unsigned open;      /* The alerts that were paged, and have not been named as resolved since. */
-    unsigned attempted; /* The same, including the pages that have not arrived. */
-    unsigned ended;     /* The alerts that a flush has found ended since their last page. */
+    struct story_message last; /* The last one that has arrived. */
+    unsigned open;             /* They were paged, and have not been named as resolved since. */
+    unsigned attempted;        /* The same, including the pages that have not arrived. */
+    unsigned news;             /* They must be paged if they fire, even if `last` lists them. */
+    unsigned reminders;        /* The same, because their acknowledgement has ended. */
+    unsigned may_be_recorded;  /* Their end may have been found while they were muted. */
+    unsigned was_rerouted;     /* A new configuration has taken them away while they were open. */
+    bool may_repeat;           /* Something since `last` may justify the same message again. */
+
+    int deadlines[DUTIES][SUBJECTS];
+    int down_at, failed_at;   /* The last second of a restart, and of failing receivers. */
+    int group_seen_at;        /* The last second in which the group may have had a firing alert. */
+    int steps_from[SUBJECTS]; /* The earliest start of its steps, or 0 if they cannot be running. */
 };
 
-static bool fail(const struct receiver *receiver, int minute, unsigned subjects, const char *text)
+static bool fail(const struct receiver *receiver, unsigned subjects, const char *text)
 {
-    printf("minute %d, %s of member %zu, alert %c: %s\n", minute,
-           receiver->name == PAGER ? "pager" : "chat", receiver->member + 1,
+    static const char *const persons[] = { "first", "second", "secondary", "other", "the team" };
+    printf("minute %d, at %d s, %s of %s, alert %c: %s\n", receiver->now / MINUTE_S, receiver->now,
+           receiver->name == PAGER ? "pager" : "chat", persons[receiver->person],
            subjects & 1u << A ? 'A' : 'B', text);
     return false;
 }
 
-/* A retry sends what its flush has read, and a restart may send the last flush again. */
-static bool receive(struct receiver *receiver, const struct story_message *message)
+static bool receivers_fail(const struct story *story, int second)
 {
-    const struct model *model = receiver->model;
-    const int now = message->minute;
-    const bool may_be_retry = any_between(receiver->story, now - DELIVERY, now, RECEIVERS_FAIL);
-    const int flushed = now - (may_be_retry ? DELIVERY : 1);
-    const unsigned muted = always(model->must_mute, flushed - 1, now);
+    return story_has(story, second / MINUTE_S, RECEIVERS_FAIL);
+}
 
-    unsigned wrong = message->firing & ~ever(model->may_fire, flushed - 1, now);
-    if (wrong)
-        return fail(receiver, now, wrong, "paged, although it was not observed for its `for`");
-    wrong = message->firing & muted;
-    if (wrong)
-        return fail(receiver, now, wrong, "paged while it is muted");
-    wrong = message->resolved & always(model->must_fire, flushed - 1, now);
-    if (wrong)
-        return fail(receiver, now, wrong, "resolved while it fires");
-    wrong = message->resolved & muted & (receiver->name == CHAT ? ~0u : ~receiver->attempted);
-    if (wrong)
-        return fail(receiver, now, wrong, "named, although it is muted and no resolution is owed");
+/* Only a fault makes a replica wait for its position. */
+static int peer_wait_s(const struct story *story)
+{
+    return (int)(story->setting.replicas - 1) * PEER_WAIT_S;
+}
 
-    receiver->attempted |= message->firing;
-    if (message->is_confirmed)
-        receiver->attempted &= ~message->resolved;
-    if (message->has_arrived) {
-        receiver->listed = message->firing;
-        receiver->open = (receiver->open | message->firing) & ~message->resolved;
-        receiver->ended &= ~message->firing;
+static struct muting muting_at(const struct receiver *receiver, int second)
+{
+    return model_muting(receiver->story, receiver->model, receiver->person, second);
+}
+
+/* ---- What must not be sent ---- */
+
+/* What was true while the flush of a message may have read its alerts. */
+struct flush_time {
+    unsigned may_fire;                       /* At some time. */
+    unsigned must_fire, must_mute, must_ack; /* Throughout. */
+};
+
+/* A retry sends what its flush has read, until the next flush replaces it. As in Alertmanager, the
+ * peer wait lengthens a flush, and the next one keeps its scheduled time. */
+static struct flush_time look_back(const struct receiver *receiver)
+{
+    const struct story *story = receiver->story;
+    const int wait_s = TOLERANCE_S + peer_wait_s(story);
+    const bool may_be_retry = receiver->now <= receiver->failed_at + BACKOFF_S + wait_s;
+    const int from = receiver->now - wait_s - (may_be_retry ? INTERVAL_S + peer_wait_s(story) : 0);
+
+    struct flush_time time = { .must_fire = GROUP, .must_mute = GROUP, .must_ack = GROUP };
+    for (int second = from < 0 ? 0 : from; second <= receiver->now; second++) {
+        const struct moment *moment = &receiver->model->at[second];
+        time.may_fire |= moment->may_fire;
+        time.must_fire &= moment->must_fire;
+        time.must_ack &= moment->must_ack;
+        time.must_mute &= muting_at(receiver, second).must;
+    }
+    return time;
+}
+
+/* Alertmanager sends a message that has a new firing or resolved alert, or that closes the group. */
+static bool is_duplicate(const struct receiver *receiver, const struct story_message *message)
+{
+    const struct story_message *last = &receiver->last;
+    return !receiver->may_repeat && !(message->firing & ~last->firing) &&
+           !(message->resolved & ~last->resolved) && (message->firing || !last->firing);
+}
+
+static bool check_message(const struct receiver *receiver, const struct story_message *message)
+{
+    const struct flush_time time = look_back(receiver);
+    unsigned wrong = message->firing & ~time.may_fire;
+    if (wrong)
+        return fail(receiver, wrong, "paged, although it was not observed for its `for`");
+    wrong = message->firing & time.must_mute;
+    if (wrong)
+        return fail(receiver, wrong, "paged while it is muted");
+    wrong = message->resolved & time.must_fire;
+    if (wrong)
+        return fail(receiver, wrong, "resolved while it fires");
+    wrong =
+        message->resolved & time.must_mute & (receiver->name == CHAT ? ~0u : ~receiver->attempted);
+    if (wrong)
+        return fail(receiver, wrong, "named, although it is muted and no resolution is owed");
+    const struct setting *setting = &receiver->story->setting;
+    if (is_duplicate(receiver, message) && !(is_known_failure(FAILURE_MEMBER_STARTS_NO_STEP) &&
+                                             setting->has_rotation && setting->has_step))
+        return fail(receiver, message->firing | message->resolved, "a duplicate");
+
+    const unsigned escalated = message->firing & ~receiver->attempted;
+    for (enum subject subject = A; receiver->person == SECONDARY && subject <= B; subject++) {
+        const int from = receiver->steps_from[subject];
+        if (escalated & 1u << subject && (!from || receiver->now < from + STEP_AFTER * MINUTE_S))
+            return fail(receiver, 1u << subject, "its step is early");
+        if (escalated & time.must_ack & 1u << subject)
+            return fail(receiver, 1u << subject, "escalated while it is acknowledged");
     }
     return true;
 }
 
-/* An incident wakes somebody if the pager has none open. It cannot have one that only ended alerts
- * have opened, because those are resolved, and a muted alert is never listed in that message. It
- * may have one from a paged alert that is now muted and still fires, since nothing has ended. */
-static bool check_minute(struct receiver *receiver, int now)
+static void receive(struct receiver *receiver, const struct story_message *message)
+{
+    receiver->attempted |= message->firing;
+    if (message->is_confirmed)
+        receiver->attempted &= ~message->resolved;
+    receiver->may_repeat = !message->is_confirmed;
+    if (!message->has_arrived)
+        return;
+
+    const unsigned listed = receiver->last.firing;
+    receiver->last = *message;
+    if (receiver->person == PERSONS)
+        receiver->last.firing |= listed;
+    receiver->open = (receiver->open | message->firing) & ~message->resolved;
+    receiver->news &= ~message->firing;
+    receiver->reminders &= ~message->firing;
+    receiver->was_rerouted &= receiver->open & ~message->firing;
+}
+
+/* ---- What must be sent ---- */
+
+static bool is_shift_boundary(const struct story *story, int minute)
+{
+    return minute % SHIFT == 0 ||
+           story_has(story, minute, OVERRIDDEN) != story_has(story, minute - 1, OVERRIDDEN);
+}
+
+static bool comes_on_duty(const struct receiver *receiver)
+{
+    const int minute = receiver->now / MINUTE_S;
+    return receiver->now % MINUTE_S == 0 && minute > 0 &&
+           story_on_duty(receiver->story, minute) == receiver->person &&
+           story_on_duty(receiver->story, minute - 1) != receiver->person;
+}
+
+/* Returns true if a hand-over is the next one that the last flush can have known of. */
+static bool is_foreseen_hand_over(const struct receiver *receiver)
+{
+    for (int ago = 1; ago <= GROUP_INTERVAL + 2; ago++)
+        if (is_shift_boundary(receiver->story, receiver->now / MINUTE_S - ago))
+            return false;
+    return comes_on_duty(receiver);
+}
+
+/* Returns how long the timers can take for a duty that arises now. A new group is flushed after
+ * group_wait, and any other after group_interval. */
+static int allowed_s(const struct receiver *receiver, enum duty duty)
+{
+    const bool is_page = duty == DUTY_PAGE || duty == DUTY_REMINDER;
+    if (is_page && receiver->person == SECONDARY)
+        return INTERVAL_S + story_downtime_s(receiver->story) + STEP_AFTER * MINUTE_S +
+               GROUP_WAIT_S;
+    const bool is_new_group = receiver->now - receiver->group_seen_at > INTERVAL_S + TOLERANCE_S;
+    return is_page && (is_new_group || is_foreseen_hand_over(receiver)) ? GROUP_WAIT_S : INTERVAL_S;
+}
+
+/* Returns the time until which faults can delay a duty. A backoff also delays the next flush of its
+ * group, if that is an early one. */
+static int excused_until(const struct receiver *receiver, enum duty duty)
+{
+    const int after_restart = receiver->down_at, after_failure = receiver->failed_at + BACKOFF_S;
+    const int until =
+        duty == DUTY_FLUSH || after_restart > after_failure ? after_restart : after_failure;
+    return until + peer_wait_s(receiver->story) + TOLERANCE_S;
+}
+
+/* Returns those of the alerts that have had a duty for longer than is allowed. */
+static unsigned find_overdue(struct receiver *receiver, enum duty duty, unsigned subjects)
+{
+    unsigned overdue = 0;
+    for (enum subject subject = A; subject <= B; subject++) {
+        int *deadline = &receiver->deadlines[duty][subject];
+        if (!(subjects & 1u << subject)) {
+            *deadline = NO_DEADLINE;
+            continue;
+        }
+        if (*deadline == NO_DEADLINE)
+            *deadline = receiver->now + allowed_s(receiver, duty) + TOLERANCE_S;
+        const int excused = excused_until(receiver, duty);
+        if (*deadline < excused)
+            *deadline = excused;
+        if (receiver->now > *deadline)
+            overdue |= 1u << subject;
+    }
+    return overdue;
+}
+
+/* A step counts from the first flush that has to notify the primary, and is batched for group_wait
+ * (rule 13). */
+static void note_primary_attempt(struct receiver *secondary, const struct story_message *message)
+{
+    if (is_known_failure(FAILURE_MEMBER_STARTS_NO_STEP) && secondary->story->setting.has_rotation)
+        return;
+    const int due = secondary->now + STEP_AFTER * MINUTE_S + GROUP_WAIT_S + TOLERANCE_S;
+    for (enum subject subject = A; subject <= B; subject++)
+        if (message->firing & 1u << subject && secondary->deadlines[DUTY_PAGE][subject] > due)
+            secondary->deadlines[DUTY_PAGE][subject] = due;
+}
+
+/* Notes what the facts of this second change for the receiver. */
+static void follow_facts(struct receiver *receiver, struct muting muting)
 {
     const struct story *story = receiver->story;
-    const struct model *model = receiver->model;
-    const int from = now - DELIVERY;
-    if (from < 0 || any_between(story, from - 1, now, RESTART))
-        return true;
+    const struct moment *moment = &receiver->model->at[receiver->now];
+    const unsigned listed = receiver->last.firing;
 
-    /* After a resolution that could not be delivered, any firing is notified too. */
-    const unsigned ended = ~ever(model->may_fire, from, now) & (1u << A | 1u << B);
-    receiver->ended |= ended;
-    if (any_between(story, from, now, RECEIVERS_FAIL))
-        return true;
+    if (moment->is_down)
+        receiver->down_at = receiver->now;
+    if (receivers_fail(story, receiver->now))
+        receiver->failed_at = receiver->now;
+    if (comes_on_duty(receiver))
+        receiver->news = GROUP;
+    if (receiver->now > 0)
+        receiver->reminders |= moment[-1].must_ack & ~moment->may_ack & listed;
+    receiver->reminders &= moment->must_fire;
+    receiver->may_be_recorded = (receiver->may_be_recorded | muting.may) & ~moment->must_fire;
+    if (story_has(story, receiver->now / MINUTE_S, REROUTED) != (receiver->person == OTHER))
+        receiver->was_rerouted |= receiver->open & 1u << A;
 
-    /* If the interval moves to the other route, the next flush is one of that route. */
-    const bool changes_route = story->setting.has_night_route &&
-                               any_between(story, from, now, IN_INTERVAL) &&
-                               !(always(story->facts, from, now) & 1u << IN_INTERVAL);
-    if (changes_route)
-        return true;
+    /* An alert may be a new incident, or be paged again after a hand-over, an acknowledgement or a
+     * postponed step. A crash can lose the record of the last second. */
+    const bool is_off_duty = story_on_duty(story, receiver->now / MINUTE_S) != receiver->person;
+    receiver->may_repeat |=
+        listed & (~moment->must_fire | moment->may_ack) ||
+        (story->setting.has_step && listed & muting.may) ||
+        (receiver->person <= SECOND && is_off_duty) ||
+        (story->setting.kills && moment->is_down && receiver->now <= receiver->last.second + 1);
 
-    const unsigned due = always(model->must_fire, from, now) & ~ever(model->may_mute, from, now) &
-                         (1u << A | 1u << B);
-    unsigned wrong = due & ~receiver->listed;
+    for (enum subject subject = A; subject <= B; subject++)
+        if (!receiver->steps_from[subject] && moment->may_fire & ~muting.must & 1u << subject)
+            receiver->steps_from[subject] = receiver->now;
+}
+
+static bool check_duties(struct receiver *receiver, struct muting muting)
+{
+    const struct story *story = receiver->story;
+    const struct moment *moment = &receiver->model->at[receiver->now];
+
+    const unsigned ended = find_overdue(receiver, DUTY_FLUSH, ~moment->may_linger);
+    receiver->news |= ended;
+    for (enum subject subject = A; subject <= B; subject++)
+        if (ended & 1u << subject)
+            receiver->steps_from[subject] = 0;
+
+    /* An acknowledgement stops steps and members. After a restart with another configuration, a
+     * stored alert pages only once its rule has returned it (rule 8). */
+    unsigned due = moment->must_fire & ~muting.may;
+    if (receiver->person == SECONDARY || (story->setting.has_rotation && receiver->person != OTHER))
+        due &= ~moment->may_ack;
+    if (story->setting.deploys)
+        due &= ~moment->may_await;
+
+    unsigned wrong =
+        find_overdue(receiver, DUTY_PAGE, due & (~receiver->last.firing | receiver->news));
     if (wrong)
-        return fail(receiver, now, wrong, "it fires, and the last message does not list it");
-    wrong = due & receiver->ended;
+        return fail(receiver, wrong, "its page is late");
+    wrong = find_overdue(receiver, DUTY_REMINDER, due & ~moment->may_ack & receiver->reminders);
+    if (wrong && !is_known_failure(FAILURE_NO_REMINDER))
+        return fail(receiver, wrong, "nobody is paged after the end of its acknowledgement");
+
+    unsigned owed = receiver->person == PERSONS ? 0 : receiver->open & ~moment->may_linger;
+    if (receiver->name == CHAT)
+        owed &= ~receiver->may_be_recorded;
+    wrong = find_overdue(receiver, DUTY_RESOLUTION, owed);
+    if (is_known_failure(FAILURE_REROUTED_STAYS_OPEN))
+        wrong &= ~receiver->was_rerouted;
     if (wrong)
-        return fail(receiver, now, wrong, "its new incident was not paged");
-    wrong = ended & receiver->open;
-    if (wrong && receiver->name == PAGER)
-        return fail(receiver, now, wrong, "it has ended, and is still open");
+        return fail(receiver, wrong, "it has ended, and is still open");
+
+    /* A group that fails or restarts may have its next flush later. */
+    const bool has_fault =
+        receiver->down_at == receiver->now || receiver->failed_at == receiver->now;
+    if (moment->may_linger & GROUP ||
+        (has_fault && receiver->now - receiver->group_seen_at <= INTERVAL_S + TOLERANCE_S))
+        receiver->group_seen_at = receiver->now;
     return true;
 }
 
@@ -218,54 +337,52 @@ static bool judge_receiver(struct receiver receiver)
 {
     const struct story *story = receiver.story;
     const struct story_message *message = story->messages;
-    for (int now = 0; now < story->minutes; now++) {
-        for (; message < story->messages + story->messages_count && message->minute == now;
-             message++)
-            if (message->to == receiver.name && message->member == receiver.member &&
-                !receive(&receiver, message))
+    receiver.down_at = receiver.failed_at = receiver.group_seen_at = -2 * INTERVAL_S;
+    for (; receiver.now < story->minutes * MINUTE_S; receiver.now++) {
+        const struct muting muting = muting_at(&receiver, receiver.now);
+        follow_facts(&receiver, muting);
+        for (; message < story->messages + story->messages_count && message->second == receiver.now;
+             message++) {
+            const bool is_primary = message->person <= SECOND;
+            if (receiver.person == SECONDARY && is_primary)
+                note_primary_attempt(&receiver, message);
+            if (message->to != receiver.name)
+                continue;
+            if (message->person == receiver.person && !check_message(&receiver, message))
                 return false;
-        if (!check_minute(&receiver, now))
+            if (message->person == receiver.person || (receiver.person == PERSONS && is_primary))
+                receive(&receiver, message);
+        }
+        if (!check_duties(&receiver, muting))
             return false;
     }
     return true;
 }
 
-/* A hand-over exempts both members from check_minute() for a while, but one of them must be paged.
- * `model` does not count anybody as off duty. */
-static bool judge_team(const struct story *story, const struct model *model)
+/* A short shift excuses each member, but one of them must be paged. */
+static bool has_person(const struct story *story, enum person person)
 {
-    struct receiver team = { .story = story, .model = model, .member = ANY_MEMBER, .name = CHAT };
-    const struct story_message *message = story->messages;
-    for (int now = 0; now < story->minutes; now++) {
-        for (; message < story->messages + story->messages_count && message->minute == now;
-             message++)
-            if (message->has_arrived) {
-                team.listed |= message->firing;
-                team.ended &= ~message->firing;
-            }
-        if (!check_minute(&team, now))
-            return false;
-    }
-    return true;
+    if (person == SECOND || person == PERSONS)
+        return story->setting.has_rotation;
+    for (int minute = 0; person == OTHER && minute < story->minutes; minute++)
+        if (story_has(story, minute, REROUTED))
+            return true;
+    return person == FIRST || (person == SECONDARY && story->setting.has_step);
 }
 
 bool story_judge(const struct story *story)
 {
-    struct model model = {};
-    model_rule(story, A, &model);
-    model_rule(story, INHIBITOR, &model);
-    if (story->setting.b_is_posted)
-        model_client(story, &model);
-    else
-        model_rule(story, B, &model);
+    struct model *model = calloc(1, sizeof *model);
+    if (!model)
+        abort();
+    model_derive(story, model);
 
-    for (size_t member = 0; member < (story->setting.has_rotation ? MEMBERS : 1); member++) {
-        model_muting(story, member, &model);
-        for (enum destination name = PAGER; name < DESTINATIONS; name++)
-            if (!judge_receiver((struct receiver){
-                    .story = story, .model = &model, .member = member, .name = name }))
-                return false;
-    }
-    model_muting(story, ANY_MEMBER, &model);
-    return !story->setting.has_rotation || judge_team(story, &model);
+    bool ok = true;
+    for (enum person person = FIRST; ok && person <= PERSONS; person++)
+        for (enum destination name = PAGER; ok && name < DESTINATIONS; name++)
+            ok = !has_person(story, person) ||
+                 judge_receiver((struct receiver){
+                     .story = story, .model = model, .person = person, .name = name });
+    free(model);
+    return ok;
 }

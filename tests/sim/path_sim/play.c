@@ -8,15 +8,11 @@
 #include "model/gotime.h"
 #include "model/storage/memory.h"
 #include "rules/rules.h"
+#include "silence/ack.h"
 #include "silence/override.h"
 #include "sim/replica_sim/sim.h"
 
 static constexpr int64_t MINUTE_MS = 60000;
-
-/* When each thing happens within its minute. Each replica scrapes five seconds after the last. */
-static constexpr int64_t SCRAPE_MS = 5000;
-static constexpr int64_t EVALUATION_MS = 22000;
-static constexpr int64_t RESTART_MS = 40000;
 
 /* For this long after a start, a failed scrape does not end the series of the previous process. */
 static constexpr int64_t DOUBT_MS = 2 * MINUTE_MS;
@@ -65,8 +61,9 @@ static bool next_period(const struct story *story, enum fact fact, int *minute, 
 #define INTEGRATIONS                                                                               \
     "webhook_configs: [{url: 'http://x/'}, {url: 'http://x/', mute_action: ignore}]"
 
-static struct dispatch_config compile_config(const struct story *story)
+static struct dispatch_config compile_config(const struct story *story, bool is_rerouted)
 {
+    static_assert(STEP_AFTER == 10);
     struct buf yaml = {}, team = {};
     if (story->setting.has_rotation) {
         buf_printf(&team, "rotation: {receivers: [first, second], every: %dm, start: '", SHIFT);
@@ -79,8 +76,10 @@ static struct dispatch_config compile_config(const struct story *story)
                "route:\n"
                "  receiver: team\n"
                "  group_by: [alertname]\n"
+               "  escalation: [%s]\n"
                "  routes:\n"
                "  - {matchers: [alertname=Outage], receiver: none}\n"
+               "%s"
                "  - {mute_time_intervals: [night], continue: true}\n"
                "%s"
                "inhibit_rules:\n"
@@ -90,10 +89,14 @@ static struct dispatch_config compile_config(const struct story *story)
                "- {name: team, %s}\n"
                "- {name: first, " INTEGRATIONS "}\n"
                "- {name: second, " INTEGRATIONS "}\n"
+               "- {name: secondary, " INTEGRATIONS "}\n"
+               "- {name: other, " INTEGRATIONS "}\n"
                "time_intervals:\n"
                "- name: night\n"
                "  time_intervals:\n"
                "  - years: ['1970']\n",
+               story->setting.has_step ? "{after: 10m, receiver: secondary}" : "",
+               is_rerouted ? "  - {matchers: [instance=a], receiver: other, escalation: []}\n" : "",
                story->setting.has_night_route ? "  - {active_time_intervals: [night]}\n" : "",
                team.p);
     buf_deinit(&team);
@@ -104,7 +107,7 @@ static struct dispatch_config compile_config(const struct story *story)
                    8 + start / 60, start % 60, 8 + end / 60, end % 60);
     buf_byte(&yaml, 0);
     struct dispatch_config config = alert_fixture_read(yaml.p);
-    config.hash = config.delivery_hash = 1;
+    config.hash = config.delivery_hash = 1 + is_rerouted;
     buf_deinit(&yaml);
     return config;
 }
@@ -153,6 +156,39 @@ static void create_silences(struct play *play, enum fact fact, const struct matc
     }
 }
 
+/* Acknowledges the alerts that a replica lists as firing, until the end of a minute. */
+static void acknowledge(struct node *node, int end)
+{
+    struct sim *sim = node->sim;
+    const struct alert_store *alerts = alert_engine_alerts(replica_engine(node->replica));
+    fingerprint fps[SUBJECTS];
+    wall_ms starts[SUBJECTS];
+    size_t count = 0;
+    const struct alert_slot *slot;
+    for (uint32_t cursor = 0; (slot = alert_store_next(alerts, &cursor)) != nullptr;) {
+        if (alert_slot_state(slot, wall_of(sim)) != ALERT_FIRING ||
+            !str_eq(alert_label_value(slot->value, STR("alertname")), STR("Broken")))
+            continue;
+        starts[count] = max_i64(slot->began_at, wire_time_to_ms(slot->value->starts_at));
+        fps[count++] = slot->fp;
+    }
+    if (count == 0)
+        return;
+
+    struct silence_spec *spec = ARENA_NEW(&sim->arena, struct silence_spec);
+    *spec =
+        ack_encode(&sim->arena,
+                   &(struct ack_spec){ .alerts = fps,
+                                       .starts = starts,
+                                       .alerts_count = count,
+                                       .created_at = wall_of(sim),
+                                       .expires_at = wire_time_from_ms(EPOCH_MS + end * MINUTE_MS),
+                                       .created_by = STR("user"),
+                                       .comment = STR("investigating") });
+    TRACE(sim, node, "USER acknowledges %zu alerts", count);
+    submit(node, (struct engine_request){ .kind = ENGINE_SET_SILENCE, .silence = spec });
+}
+
 static void post_b(struct node *node)
 {
     static const struct label labels[] = { { STR_INIT("alertname"), STR_INIT("Broken") },
@@ -183,6 +219,18 @@ static void store(struct server *server, const char *name, const char *instance,
     ASSERT(ok);
 }
 
+/* Returns the gauge of a subject. For a range, it is a counter of the minutes in which that is 1. */
+static double value_of(const struct story *story, int minute, enum subject subject)
+{
+    if (subject == B && story->setting.b_is_posted)
+        return 0;
+    double value = 0;
+    const bool is_counter = story->setting.has_range && subject != INHIBITOR;
+    for (int counted = is_counter ? 0 : minute; counted <= minute; counted++)
+        value += story_has(story, counted, (enum fact)subject);
+    return value;
+}
+
 /* Another exporter of A's host is always down. */
 static void scrape(struct server *server, const struct story *story)
 {
@@ -195,10 +243,8 @@ static void scrape(struct server *server, const struct story *story)
     for (enum subject subject = A; subject < SUBJECTS; subject++) {
         const char *name = subject == INHIBITOR ? "outage" : "broken";
         const char *instance = subject == A ? "a" : "b";
-        const bool is_posted = subject == B && story->setting.b_is_posted;
         if (!story_scrape_fails(story, minute, subject)) {
-            store(server, name, instance, "node",
-                  !is_posted && story_has(story, minute, (enum fact)subject));
+            store(server, name, instance, "node", value_of(story, minute, subject));
             server->is_live[subject] = server->was_scraped[subject] = true;
         } else if (server->is_live[subject] &&
                    (server->was_scraped[subject] || sim->now_ms > server->started_ms + DOUBT_MS)) {
@@ -273,11 +319,13 @@ static void evaluate(struct server *server)
 void senders_restart(struct sim *sim, size_t evaluator)
 {
     struct server *server = &play_of(sim)->servers[evaluator - PROMETHEUS_SERVERS];
+    const bool has_range = play_of(sim)->story->setting.has_range;
     const struct rule_spec rules[] = {
         { .is_alert = true, .name = STR("Outage"), .expr = STR("max by (job) (outage) == 1") },
         { .is_alert = true,
           .name = STR("Broken"),
-          .expr = STR("max by (instance) (broken) == 1"),
+          .expr = has_range ? STR("max by (instance) (increase(broken[2m])) > 0")
+                            : STR("max by (instance) (broken) == 1"),
           .for_ms = FOR * MINUTE_MS },
     };
     const struct rule_group_spec spec = { .name = STR("g"),
@@ -304,13 +352,22 @@ static void respond(struct sim *sim, struct event *event)
     node_step(event->node, &(struct replica_event){ .kind = REPLICA_RESULT, .result = &result });
 }
 
+static enum person person_of(struct str receiver)
+{
+    static const char *const names[PERSONS] = { "first", "second", "secondary", "other" };
+    enum person person = OTHER;
+    while (person > FIRST && !str_eq(receiver, str_c(names[person])))
+        person--;
+    return person;
+}
+
 static void receive(struct node *node, const struct notify_attempt *attempt)
 {
     struct sim *sim = node->sim;
     struct story *story = play_of(sim)->story;
     const bool fails = story_has(story, minute_of(sim), RECEIVERS_FAIL);
-    struct story_message message = { .minute = minute_of(sim),
-                                     .member = str_eq(attempt->receiver->name, STR("second")),
+    struct story_message message = { .second = (int)(sim->now_ms / 1000),
+                                     .person = person_of(attempt->receiver->name),
                                      .to = attempt->integration->idx == 0 ? PAGER : CHAT,
                                      .has_arrived = !fails || story->setting.failures_arrive,
                                      .is_confirmed = !fails };
@@ -354,6 +411,11 @@ static void start_again(struct sim *sim, struct event *event)
     node_start(event->machine);
 }
 
+static void reload([[maybe_unused]] struct sim *sim, struct event *event)
+{
+    node_reload(event->node);
+}
+
 /* Restarts the replicas in turn. A story has at least two minutes between restarts. */
 static void restart(struct play *play)
 {
@@ -363,22 +425,32 @@ static void restart(struct play *play)
         node_kill(node);
     else
         node_stop(node);
-    sim_schedule(&play->sim, setting->misses_a_scrape ? 70000 : 5000,
+    sim_schedule(&play->sim, story_downtime_s(play->story) * INT64_C(1000),
                  (struct event){ .run = start_again, .machine = node });
+}
+
+static void run_until(struct sim *sim, int minute, int64_t ms)
+{
+    sim_run(sim, minute * MINUTE_MS + ms - sim->now_ms);
 }
 
 static void play_minute(struct play *play, int minute)
 {
     struct sim *sim = &play->sim;
     const struct story *story = play->story;
-    const int64_t start_ms = minute * MINUTE_MS;
+    run_until(sim, minute, ACK_S * INT64_C(1000));
+    int start = minute, end;
+    if (story_has(story, minute, ACKED) && !story_has(story, minute - 1, ACKED) &&
+        next_period(story, ACKED, &start, &end))
+        acknowledge(&sim->nodes[(size_t)minute % story->setting.replicas], end);
+
     FOR_EACH_NODE (sim, node) {
-        sim_run(sim, start_ms + SCRAPE_MS * (int64_t)(node->index + 1) - sim->now_ms);
+        run_until(sim, minute, SCRAPE_S * INT64_C(1000) * (int64_t)(node->index + 1));
         if (node_is_awake(node))
             scrape(&play->servers[node->index], story);
     }
 
-    sim_run(sim, start_ms + EVALUATION_MS - sim->now_ms);
+    run_until(sim, minute, EVALUATION_S * INT64_C(1000));
     FOR_EACH_NODE (sim, node) {
         if (!node_is_awake(node))
             continue;
@@ -387,10 +459,19 @@ static void play_minute(struct play *play, int minute)
             post_b(node);
     }
 
-    sim_run(sim, start_ms + RESTART_MS - sim->now_ms);
+    /* This fault makes a machine load the second configuration. */
+    run_until(sim, minute, RESTART_S * INT64_C(1000));
+    FOR_EACH_NODE (sim, node)
+        node->faults = story_has(story, minute, REROUTED) ? BIT(FAULT_ROLLOUT) : 0;
     if (story_has(story, minute, RESTART))
         restart(play);
-    sim_run(sim, start_ms + MINUTE_MS - 1 - sim->now_ms);
+
+    run_until(sim, minute, RELOAD_S * INT64_C(1000) - 1);
+    FOR_EACH_NODE (sim, node)
+        if (story_has(story, minute, REROUTED) != story_has(story, minute - 1, REROUTED) &&
+            node_is_awake(node))
+            sim_schedule(sim, 1, (struct event){ .run = reload, .node = node });
+    run_until(sim, minute, MINUTE_MS - 1);
 }
 
 bool story_play(struct story *story, uint64_t seed, bool traces)
@@ -410,7 +491,8 @@ bool story_play(struct story *story, uint64_t seed, bool traces)
                                        .network_delay_max_ms = 20 };
     sim->traced = traces;
     sim->traced_period = (struct period){ 0, NEVER };
-    sim->configs[0] = compile_config(story);
+    for (size_t i = 0; i < ARRAY_LEN(sim->configs); i++)
+        sim->configs[i] = compile_config(story, /*is_rerouted=*/i > 0);
     arena_init(&sim->arena, ARENA_NO_LIMIT);
     sim->nodes = arena_alloc_array(&sim->arena, sim->scenario.nodes, sizeof *sim->nodes);
     for (size_t i = 0; i < sim->scenario.nodes; i++) {
@@ -436,8 +518,10 @@ bool story_play(struct story *story, uint64_t seed, bool traces)
         memory_storage_free(play->servers[node->index].storage);
     }
     sim_discard_events(sim);
-    route_tree_release(sim->configs[0].routes);
-    notify_receivers_release(sim->configs[0].receivers);
+    for (size_t i = 0; i < ARRAY_LEN(sim->configs); i++) {
+        route_tree_release(sim->configs[i].routes);
+        notify_receivers_release(sim->configs[i].receivers);
+    }
     arena_deinit(&sim->arena);
     mem_free(play);
     return ok;
