@@ -161,6 +161,10 @@ static void receive(struct receiver *receiver, const struct story_message *messa
     if (message->is_confirmed)
         receiver->attempted &= ~message->resolved;
     receiver->may_repeat = !message->is_confirmed;
+
+    /* As in Alertmanager, a resolution that is repeated during its flush stays in the group. */
+    if (message->resolved && message->second % MINUTE_S == EVALUATION_S)
+        receiver->group_seen_at = receiver->now;
     if (!message->has_arrived)
         return;
 
