@@ -311,17 +311,9 @@ struct alert_spec alert_spec_merge(const struct alert_spec *stored, const struct
     return merged;
 }
 
-void alert_describe_no_data(struct buf *out, struct labels labels, wall_ms since)
+void alert_describe_no_data(struct buf *out, wall_ms since)
 {
-    const struct str instance = labels_get(labels, STR("instance")),
-                     job = labels_get(labels, STR("job"));
     buf_c(out, "no data since ");
     rfc3339_write_ms(out, wire_time_from_ms(since));
-    buf_c(out, ", because the scrape of ");
-
-    /* Alert relabeling may have removed the label. */
-    buf_str(out, instance.n ? instance : STR("its target"));
-    if (job.n)
-        buf_printf(out, " (job %.*s)", STR_ARG(job));
-    buf_c(out, " failed");
+    buf_c(out, ", because a scrape failed");
 }

@@ -65,7 +65,7 @@ struct alert_spec {
      * ignored. */
     bool active;
 
-    /* A rule has resolved the alert while the scrape of its target failed. The alert is then stale
+    /* The alert has left the result of a rule at ends_at, because a scrape failed. It is then held
      * for grace_ms, which may be 0 and is at most ALERT_GRACE_MS_MAX. */
     bool no_data;
     uint32_t grace_ms;
@@ -118,9 +118,8 @@ struct labels alert_annotations(const struct alert *alert, struct arena *arena);
 /* Returns a hash of the annotation values, which is the same on every replica. */
 uint64_t alert_annotations_hash(const struct alert *alert);
 
-/* Appends "no data since TIME, because the scrape of TARGET failed" for an alert with these labels.
- * May be called on any thread. */
-void alert_describe_no_data(struct buf *out, struct labels labels, wall_ms since);
+/* Appends "no data since TIME, because a scrape failed". May be called on any thread. */
+void alert_describe_no_data(struct buf *out, wall_ms since);
 
 /* Compares alerts in the order in which groups list them: by job, then by instance, then by label
  * set. An alert that lacks the job or instance label sorts last. */

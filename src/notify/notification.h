@@ -47,7 +47,8 @@ struct notification_alert {
     const struct alert *alert;          /* The notification holds a reference. */
     struct wire_time ends_at;           /* Used only if the alert is resolved. */
     const struct notification_ack *ack; /* NULL if nobody has acknowledged the incident. */
-    bool resolved;                      /* State at the time of the flush. */
+    wall_ms no_data_since; /* If not 0, it is resolved only because its data is missing. */
+    bool resolved;         /* State at the time of the flush. */
 
     /* The alert has joined the group or resolved since the previous notification. It is false in
      * the first and the last notification of a group, where that applies to all alerts. */

@@ -98,7 +98,9 @@ bool series_reader_read(struct series_reader *reader, struct series *s, size_t f
         return false;
 
     for (;;) {
-        const size_t steps = min_size(reader->part_steps, reader->frame->n - first);
+        const bool is_stepwise = s->ops->reads_steps && reader->selector->modifiers.at != AT_TIME;
+        const size_t steps =
+            is_stepwise ? 1 : min_size(reader->part_steps, reader->frame->n - first);
         reader->part = (struct step_range){ first, first + steps };
         reader->may_shorten = steps > reader->part_steps_min && !s->ops->reads_whole;
         if (LIKELY(read_part(reader, s)))

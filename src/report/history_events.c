@@ -25,8 +25,7 @@ static struct str describe_end(struct reporter *reporter, const struct alert_slo
         buf_c(&reporter->text, HISTORY_EXPIRED_TEXT);
     } else if (no_data_since) {
         buf_c(&reporter->text, "with ");
-        alert_describe_no_data(&reporter->text, alert_labels(slot->value, &reporter->scratch),
-                               no_data_since);
+        alert_describe_no_data(&reporter->text, no_data_since);
     }
     return buf_view(&reporter->text);
 }

@@ -10,8 +10,8 @@
  *    '---- 15 minutes -- RESOLVED <----------------------+-----------------------'
  *
  * FIRING and KEPT also return to PENDING if a reload makes `for` longer than the alert's age.
- * While an absent alert is held for missing data (missing_data.c), it stays PENDING or RESOLVED. If
- * it is found during that time, it continues, and returns from RESOLVED straight to FIRING.
+ * An absent alert that is held for missing data (missing_data.c) stays PENDING, or is HELD instead
+ * of RESOLVED. Readers see KEPT and HELD as firing, and both return to FIRING if the alert is found.
  * An alert that fired before a restart is held or resolved like a firing one while it is PENDING.
  * next_phase() decides the transitions and enter_phase() applies them.
  *
@@ -26,8 +26,10 @@
  *   alert that was firing before a restart is pending again, and the sink must not take its
  *   stored copy for one that the rule no longer has.
  *   For the same purpose, a rule that fails publishes its firing alerts as pending.
- * - A5: A pending alert that is held has no series and does not count toward the group's limit, so
- *   that holding it cannot make the rule fail.
+ * - A5: A held alert does not count toward the group's limit, so that it cannot make the rule fail.
+ * - A6: A HELD alert is sent once, with the end of its grace. Each repeat would undo a resolution
+ *   from a replica that has data. It is published as a resolution with a grace, which the alert
+ *   store treats as firing until that ends or such a replica confirms it.
  */
 #include "rules/rules_int.h"
 
@@ -152,11 +154,13 @@ static bool build_candidates(struct rule_eval *eval, const struct rule_elements 
 
 /* ---- the state machine ---- */
 
-/* The states of the diagram at the top of this file. Readers see PHASE_KEPT as RULE_FIRING. */
-enum phase { PHASE_PENDING, PHASE_FIRING, PHASE_KEPT, PHASE_RESOLVED, PHASE_DELETED };
+/* The states of the diagram at the top of this file. */
+enum phase { PHASE_PENDING, PHASE_FIRING, PHASE_KEPT, PHASE_HELD, PHASE_RESOLVED, PHASE_DELETED };
 
 static enum phase phase_of(const struct rule_alert *alert)
 {
+    if (alert->is_only_held)
+        return PHASE_HELD;
     if (alert->state == RULE_FIRING)
         return alert->keep_firing_since == RULE_NEVER ? PHASE_FIRING : PHASE_KEPT;
     return alert->state == RULE_PENDING ? PHASE_PENDING : PHASE_RESOLVED;
@@ -179,18 +183,21 @@ static enum phase next_phase(const struct rule_spec *spec, const struct rule_ale
         return for_elapsed ? PHASE_FIRING : PHASE_PENDING;
 
     const bool is_held = rule_alert_is_held(alert, tick->at);
+    const enum phase after_firing = is_held ? PHASE_HELD : PHASE_RESOLVED;
     switch (phase_of(alert)) {
     case PHASE_PENDING:
         if (alert->had_fired)
-            return PHASE_RESOLVED;
+            return after_firing;
         return is_held ? PHASE_PENDING : PHASE_DELETED;
     case PHASE_FIRING:
     case PHASE_KEPT:
         if (tick->at - absent_since(alert, tick) >= spec->keep_firing_ms * RULE_NS_PER_MS)
-            return PHASE_RESOLVED;
+            return after_firing;
         return for_elapsed ? PHASE_KEPT : PHASE_PENDING;
+    case PHASE_HELD:
+        return after_firing;
     case PHASE_RESOLVED:
-        if (is_held || tick->at - alert->resolved_at <= INACTIVE_KEPT_NS)
+        if (tick->at - alert->resolved_at <= INACTIVE_KEPT_NS)
             return PHASE_RESOLVED;
         break;
     case PHASE_DELETED:
@@ -204,6 +211,15 @@ static enum phase next_phase(const struct rule_spec *spec, const struct rule_ale
 static void enter_phase(struct rule *rule, struct rule_alert *alert, enum phase phase,
                         const struct rule_tick *tick)
 {
+    if (alert->is_only_held || phase == PHASE_HELD)
+        alert->last_sent_at = RULE_NEVER; /* A6 */
+    if (alert->had_fired && phase != PHASE_FIRING) {
+        alert->fired_at = alert->active_at + rule->spec.for_ms * RULE_NS_PER_MS;
+        alert->is_local = true;
+    }
+    alert->had_fired = false;
+    alert->is_only_held = phase == PHASE_HELD;
+
     switch (phase) {
     case PHASE_PENDING:
         alert->state = RULE_PENDING;
@@ -218,28 +234,27 @@ static void enter_phase(struct rule *rule, struct rule_alert *alert, enum phase 
     case PHASE_KEPT:
         alert->keep_firing_since = absent_since(alert, tick);
         break;
+    case PHASE_HELD:
+        alert->state = RULE_FIRING;
+        alert->keep_firing_since = RULE_NEVER;
+        break;
     case PHASE_RESOLVED:
-        alert->is_local = alert->had_fired;
-        if (alert->had_fired)
-            alert->fired_at = alert->active_at + rule->spec.for_ms * RULE_NS_PER_MS;
         alert->state = RULE_INACTIVE;
         alert->resolved_at = tick->at;
         break;
     case PHASE_DELETED:
         map64_remove(&rule->active.by_key, alert->key);
         alert_free(alert);
-        return;
+        break;
     }
-    alert->had_fired = false;
 }
 
 /* Returns true if an alert that the query has returned starts over. That is the case if it was
- * resolved and is not held, or if it was pending and its hold has run out. */
+ * resolved, or if its hold has run out and keep_firing_for does not keep it. */
 static bool starts_over(const struct rule_alert *alert, rule_time now)
 {
-    if (alert->state == RULE_FIRING || rule_alert_is_held(alert, now))
-        return false;
-    return alert->state == RULE_INACTIVE || alert->held_until != RULE_NEVER;
+    const bool has_run_out = alert->held_until != RULE_NEVER && !rule_alert_is_held(alert, now);
+    return alert->state == RULE_INACTIVE || (has_run_out && phase_of(alert) != PHASE_KEPT);
 }
 
 /* Records that the query returned a label set. Its alert continues, or a new pending alert starts.
@@ -261,29 +276,11 @@ static void record_found(struct rule_eval *eval, const struct candidate *candida
         alert->annotations = labels_dup(candidate->annotations);
     }
 
-    /* An alert that is still inactive here was held, and resumes. */
-    if (alert->state == RULE_INACTIVE) {
-        alert->state = RULE_FIRING;
-        alert->resolved_at = alert->last_sent_at = RULE_NEVER;
-        alert->is_local = false;
-    }
-
-    /* Time without data does not count towards `for`. */
     if (starts)
         alert->active_at = now;
-    else if (alert->state == RULE_PENDING && alert->no_data_since != RULE_NEVER)
-        alert->active_at = min_i64(alert->active_at + (now - alert->no_data_since), now);
-    alert->found_at = eval->query_ms;
     alert->no_data_since = alert->held_until = RULE_NEVER;
     alert->value = candidate->v;
     alert->found = true;
-}
-
-/* Returns true if the alert has series and counts toward the limit after a transition (A5). */
-static bool is_counted(const struct rule_alert *alert)
-{
-    return alert->state == RULE_FIRING ||
-           (alert->state == RULE_PENDING && alert->held_until == RULE_NEVER);
 }
 
 /* Makes one transition for every alert of the rule, and returns how many then count toward
@@ -302,8 +299,9 @@ static size_t advance_alerts(struct rule *rule, const struct rule_tick *tick)
 
         ASSERT(phase_of(alert) == next);
         rule->active.v[remaining++] = alert;
-        if (is_counted(alert))
-            active++;
+        if (alert->state != RULE_INACTIVE && next != PHASE_HELD &&
+            (next == PHASE_KEPT || alert->no_data_since == RULE_NEVER))
+            active++; /* A5 */
     }
     rule->active.n = remaining;
     return active;
@@ -331,16 +329,23 @@ static bool needs_sending(const struct rule_alert *alert, rule_time now, int64_t
     if (alert->state == RULE_PENDING)
         return false;
     return alert->last_sent_at == RULE_NEVER || alert->resolved_at > alert->last_sent_at ||
-           alert->last_sent_at + resend_ns < now;
+           (alert->last_sent_at + resend_ns < now && !alert->is_only_held);
 }
 
-/* Returns for how many milliseconds after its resolution an alert is held. */
-static uint32_t remaining_grace_ms(const struct rule_alert *alert)
+/* Converts an alert as it is sent to the form in which it is published (A6). */
+static struct alert_spec published_form(const struct rule_alert *alert, struct alert_spec spec)
 {
-    if (alert->state != RULE_INACTIVE || !rule_alert_is_held(alert, alert->resolved_at))
-        return 0;
-    const int64_t grace_ms = (alert->held_until - alert->resolved_at) / RULE_NS_PER_MS;
-    return (uint32_t)min_i64(grace_ms, ALERT_GRACE_MS_MAX);
+    if (alert->no_data_since == RULE_NEVER || (spec.active && !alert->is_only_held))
+        return spec;
+    spec.active = false;
+    spec.no_data = true;
+    spec.ends_at = rule_time_to_wire(alert->no_data_since);
+
+    /* keep_firing_for may have outlasted the hold. */
+    const rule_time end = alert->is_only_held ? alert->held_until : alert->resolved_at;
+    spec.grace_ms =
+        (uint32_t)min_i64((end - alert->no_data_since) / RULE_NS_PER_MS, ALERT_GRACE_MS_MAX);
+    return spec;
 }
 
 /* Returns the URL of the web UI page that graphs the expression. It is stored in eval->scratch. */
@@ -381,24 +386,25 @@ void alerting_send(struct rule_eval *eval)
             continue;
 
         url = url.n ? url : generator_url(eval);
+        const rule_time expires_at =
+            alert->is_only_held ? alert->held_until : now + lifetime_ns(eval);
         const struct alert_spec spec = {
             .labels = alert->labels,
             .annotations = alert->annotations,
             .generator_url = url,
             .pending = is_pending,
             .active = is_active,
-            .no_data = !is_active && alert->no_data_since != RULE_NEVER,
-            .grace_ms = remaining_grace_ms(alert),
             .interval_ms = report_interval_ms(eval),
             .starts_at = rule_time_to_wire(is_pending ? alert->active_at : alert->fired_at),
-            .ends_at = rule_time_to_wire(is_active ? now + lifetime_ns(eval) : alert->resolved_at)
+            .ends_at = rule_time_to_wire(is_active ? expires_at : alert->resolved_at)
         };
         if (publishes)
-            all[all_count++] = spec; /* A4 */
+            all[all_count++] = published_form(alert, spec); /* A4 */
         if (is_due)
             alert->last_sent_at = now;
 
         /* Prometheus resolves no alert from before its restart. */
+        alert->is_local &= !is_active;
         if (is_due && !alert->is_local)
             due[due_count++] = spec;
     }
@@ -473,7 +479,7 @@ static bool write_alerts(struct rule_eval *eval, struct err *err)
         return false;
 
     for (size_t i = 0; rule->restored && i < rule->active.n; i++)
-        if (is_counted(rule->active.v[i]))
+        if (rule->active.v[i]->state != RULE_INACTIVE)
             write_alert(eval, &writer, rule->active.v[i]);
     return rule_writer_end(&writer, err);
 }
@@ -502,12 +508,7 @@ bool alerting_evaluate(struct rule_eval *eval, const struct rule_elements *eleme
         if (alert)
             alert->found = true;
     }
-    if (!missing_data_update(eval)) {
-        for (size_t i = 0; i < rule->active.n; i++)
-            rule->active.v[i]->found = false;
-        eval->is_repeated = true;
-        return true;
-    }
+    missing_data_update(eval);
 
     mutex_lock(&eval->group->lock);
     for (size_t i = 0; i < elements->n; i++)

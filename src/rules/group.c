@@ -54,7 +54,6 @@ static bool rule_init(struct rule *rule, struct rule_group *group, const struct 
         return err_wrap(err, "group \"%.*s\", rule \"%.*s\"", STR_ARG(group->spec.name),
                         STR_ARG(spec->name));
     rule_templates_init(rule, arena);
-    missing_data_init(rule);
     return true;
 }
 
@@ -139,9 +138,8 @@ void rule_report(const struct rule_eval *eval, const char *what, const struct er
         eval->env->report(eval->env->arg, &report);
 }
 
-/* Converts a vector or scalar result to elements that borrow its labels and histograms. */
-static bool elements_of(struct rule_eval *eval, const struct promql_result *result,
-                        struct rule_elements *out, struct err *err)
+bool rule_elements_of(struct rule_eval *eval, const struct promql_result *result,
+                      struct rule_elements *out, struct err *err)
 {
     if (result->type != PROMQL_VECTOR && result->type != PROMQL_SCALAR)
         return err_set(err, ERR_INVALID, "rule result is not a vector or scalar");
@@ -161,32 +159,47 @@ static bool elements_of(struct rule_eval *eval, const struct promql_result *resu
     return true;
 }
 
+static void begin_query(struct rule_eval *eval, const struct promql_expr *expr, int64_t limit_ms)
+{
+    const struct rule_env *env = eval->env;
+    eval->query_text = promql_text(expr);
+    if (env->renew_timeout)
+        env->renew_timeout(env->arg, limit_ms);
+    if (env->query_begins)
+        eval->begun = env->query_begins(env->arg, eval->query_text);
+}
+
+bool rule_run_query(struct rule_eval *eval, const struct promql_expr *expr,
+                    const struct promql_run *run, int64_t limit_ms, struct promql_result **result,
+                    struct err *err)
+{
+    begin_query(eval, expr, limit_ms);
+    const bool ok = promql_run(expr, run, result, err);
+    rule_report(eval, /*what=*/NULL, ok ? NULL : err, ok ? &(*result)->stats : NULL);
+    return ok;
+}
+
 bool rule_query(struct rule_eval *eval, const struct promql_expr *expr, int64_t at_ms,
                 struct promql_result **result, struct rule_elements *out, struct err *err)
 {
     const struct rule_env *env = eval->env;
+    if (env->remote_query) {
+        const struct rule_remote_query query = { promql_text(expr), at_ms,
+                                                 eval->group->spec.partial };
+        begin_query(eval, expr, INT64_MAX);
+        bool succeeded = env->remote_query(env->remote_query_arg, &eval->arena, &query, out, err);
+        rule_report(eval, /*what=*/NULL, succeeded ? NULL : err, NULL);
+        return succeeded;
+    }
+
     struct promql_run run = env->query;
     run.storage = env->storage;
     run.start_ms = run.end_ms = at_ms;
     run.step_ms = 0;
     run.is_range = false;
     run.lists_empty_selectors = expr == eval->rule->expr;
-
-    eval->query_text = promql_text(expr);
-    if (env->query_begins)
-        eval->begun = env->query_begins(env->arg, eval->query_text);
-
-    if (env->remote_query) {
-        const struct rule_remote_query query = { promql_text(expr), at_ms,
-                                                 eval->group->spec.partial };
-        bool succeeded = env->remote_query(env->remote_query_arg, &eval->arena, &query, out, err);
-        rule_report(eval, /*what=*/NULL, succeeded ? NULL : err, NULL);
-        return succeeded;
-    }
-
-    bool ok = promql_run(expr, &run, result, err);
-    rule_report(eval, /*what=*/NULL, ok ? NULL : err, ok ? &(*result)->stats : NULL);
-    return ok && elements_of(eval, *result, out, err);
+    return rule_run_query(eval, expr, &run, INT64_MAX, result, err) &&
+           rule_elements_of(eval, *result, out, err);
 }
 
 /* ---- Recording rules ---- */
@@ -383,18 +396,6 @@ static void correct_alert_times(struct rule_eval *eval)
     mutex_unlock(&eval->group->lock);
 }
 
-static bool query_and_process(struct rule_eval *eval, struct promql_result **result,
-                              struct err *err)
-{
-    struct rule_elements elements;
-    const bool ok = rule_query(eval, eval->rule->expr, eval->query_ms, result, &elements, err) &&
-                    (eval->rule->spec.is_alert ? alerts_fit(eval, &elements, err) &&
-                                                     alerting_evaluate(eval, &elements, err)
-                                               : record_result(eval, &elements, err));
-    memory_release(&eval->alerts_memory, 0);
-    return ok;
-}
-
 /* Runs the query of one rule, processes the result, and updates its health and metrics. */
 static void evaluate_rule(struct rule_eval *eval)
 {
@@ -405,14 +406,19 @@ static void evaluate_rule(struct rule_eval *eval)
     struct err err = { 0 };
     arena_init_recycled(&eval->arena, ARENA_NO_LIMIT);
 
-    bool ok = query_and_process(eval, &result, &err);
-    if (eval->is_repeated) {
-        promql_result_free(result);
-        result = NULL;
-        ok = query_and_process(eval, &result, &err);
-    }
+    const wall_ms queried_before = atomic_exchange(&rule->queried_at, eval->query_ms);
+    eval->elapsed_ms = queried_before ? max_i64(eval->query_ms - queried_before, 0) : 0;
+
+    struct rule_elements elements;
+    const bool ok = rule_query(eval, rule->expr, eval->query_ms, &result, &elements, &err) &&
+                    (rule->spec.is_alert ? alerts_fit(eval, &elements, &err) &&
+                                               alerting_evaluate(eval, &elements, &err)
+                                         : record_result(eval, &elements, &err));
+    memory_release(&eval->alerts_memory, 0);
     ASSERT(!ok || !eval->rejected);
     rule->failed = !ok && !eval->rejected;
+    if (rule->failed)
+        rule->queried_at = queried_before;
     if (rule->spec.is_alert && !eval->alerts_sent)
         alerting_publish_unknown(eval);
     if (ok && !rule->spec.is_alert && rule_leftovers_are_due(eval)) {
@@ -480,6 +486,7 @@ void rule_evaluation_begin(struct rule_evaluation *evaluation, struct rule_group
     };
 
     group->template_steps = 0;
+    group->second_queries_ms = 0;
     /* The countdown is above 1 only in the first evaluation after a restart. */
     if (group->evaluations_until_restore > 1)
         rule_restore_kept_alerts(group, env, tick);

@@ -44,6 +44,7 @@ void rule_group_inherit_rule(struct rule_group *group, size_t index, struct rule
     struct rule *rule = &group->rules[index], *old = &from->rules[from_index];
     ASSERT(group != from && rule->active.n == 0);
     rule->leftovers_round = old->leftovers_round;
+    rule->queried_at = old->queried_at;
     rule->written = old->written;
     old->written = (struct written_series){ 0 };
     continue_restore(group, from);

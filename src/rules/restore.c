@@ -8,10 +8,9 @@
  *   and a pending alert fires no earlier than one grace period from now. If `for` is shorter than
  *   the grace period, a pending alert starts over instead. This matches Prometheus.
  *   After a short restart (rule_env.short_restart_ms), the alert keeps its time instead.
- * - If the data of the alert is missing, it is held (missing_data.c). A staleness marker ends the
- *   state only if it does not mark the beginning of a hold that lasted until the shutdown. A firing
- *   alert is resolved if new scrapes show that it has ended. Rules may share a name, so an absent
- *   alert is this rule's only if its expression returned it at `last_alive`.
+ * - If only the query without failed scrapes returns it (second_query.c), it is held. If not even
+ *   that does, a firing alert is resolved. Rules may share a name, so an absent alert is this
+ *   rule's only if its expression returned it around `last_alive`.
  * - If the alert was firing and the query last returned it within keep_firing_for, it fires as if
  *   there had been no restart, and the downtime counts. The storage does not record when the alert
  *   was last returned, so the rule's expression is evaluated over the period before `last_alive`.
@@ -33,8 +32,10 @@ struct stored_state {
     uint64_t key;
     struct labels labels;
     rule_time active_at, last_alive;
-    rule_time ended_at;   /* The time of a staleness marker after that, or RULE_NEVER. */
-    rule_time held_until; /* The end of its hold, or RULE_NEVER. */
+
+    /* The time of a staleness marker after that, or RULE_NEVER. Storage format 5 also has one at
+     * the beginning of a hold. */
+    rule_time ended_at;
 };
 struct stored_states {
     struct stored_state *v;
@@ -120,7 +121,7 @@ static bool read_states_from(struct rule_eval *eval, struct storage *storage,
 
     *out = (struct stored_states){ 0 };
     if (env->renew_timeout)
-        env->renew_timeout(env->arg);
+        env->renew_timeout(env->arg, INT64_MAX);
     if (!storage_querier(storage, &eval->arena, since_ms, now_ms, &querier, err))
         return false;
 
@@ -238,25 +239,12 @@ static bool has_fired(const struct rule *rule, const struct stored_state *state)
     return state->last_alive - state->active_at >= rule->spec.for_ms * RULE_NS_PER_MS;
 }
 
-/* Returns when the query last returned an alert, which keep_firing_for has kept if it has ended. */
-static rule_time found_at(const struct rule *rule, const struct stored_state *state)
-{
-    const bool was_kept = state->ended_at != RULE_NEVER && has_fired(rule, state);
-    return state->last_alive - (was_kept ? rule->spec.keep_firing_ms * RULE_NS_PER_MS : 0);
-}
-
-/* Continues an alert that the rule has. The time for which it was held does not count. */
-static void restore_present(const struct rule_eval *eval, struct stored_state *state,
+/* Continues an alert that the rule has. */
+static void restore_present(const struct rule_eval *eval, const struct stored_state *state,
                             struct rule_alert *alert)
 {
-    if (state->ended_at != RULE_NEVER && !has_fired(eval->rule, state)) {
-        const int64_t held_ns = max_i64(alert->active_at - state->ended_at, 0);
-        state->active_at += held_ns;
-        state->last_alive += held_ns;
-    }
     restore_for(eval, state, alert);
     mutex_lock(&eval->group->lock);
-    alert->is_restored = true;
     alert->had_fired = missing_data_applies(eval->env) && alert->state == RULE_PENDING &&
                        has_fired(eval->rule, state);
     mutex_unlock(&eval->group->lock);
@@ -276,25 +264,25 @@ struct look_back {
     struct promql_result *result; /* NULL after a remote query. */
 };
 
+/* Returns a range query whose last step is at `end`. It covers the whole steps of a length. */
+static struct promql_run range_until(const struct rule_eval *eval, rule_time end, int64_t length_ms,
+                                     int64_t step_ms)
+{
+    struct promql_run run = eval->env->query;
+    run.storage = eval->env->storage;
+    run.end_ms = end / RULE_NS_PER_MS;
+    run.start_ms = run.end_ms - length_ms / step_ms * step_ms;
+    run.step_ms = step_ms;
+    run.is_range = true;
+    return run;
+}
+
 /* Finds the last sample of each label set with a local range query. */
 static bool look_back_local(struct rule_eval *eval, rule_time last_alive, struct look_back *out,
                             struct err *err)
 {
-    const struct rule_env *env = eval->env;
-    struct promql_run run = env->query;
-    run.storage = env->storage;
-    run.end_ms = last_alive / RULE_NS_PER_MS;
-    /* The length is rounded down to whole steps, so that the last step is at last_alive. */
-    run.start_ms = run.end_ms - out->length_ms / out->step_ms * out->step_ms;
-    run.step_ms = out->step_ms;
-    run.is_range = true;
-
-    if (env->query_begins)
-        eval->begun = env->query_begins(env->arg, eval->rule->spec.expr);
-    bool ok = promql_run(eval->rule->expr, &run, &out->result, err);
-    eval->query_text = eval->rule->spec.expr;
-    rule_report(eval, /*what=*/NULL, ok ? NULL : err, ok ? &out->result->stats : NULL);
-    if (!ok)
+    const struct promql_run run = range_until(eval, last_alive, out->length_ms, out->step_ms);
+    if (!rule_run_query(eval, eval->rule->expr, &run, INT64_MAX, &out->result, err))
         return false;
 
     out->v = arena_alloc_array(&eval->arena, out->result->n, sizeof *out->v);
@@ -373,11 +361,9 @@ static void restore_firing(struct rule_eval *eval, const struct stored_state *st
         alert = alerting_add(eval->rule, state->key, labels, annotations);
         alert->value = found->element.v;
         alert->keep_firing_since = found->at + interval_ns;
-        alert->found_at = found->at / RULE_NS_PER_MS;
     }
 
     alert->state = RULE_FIRING;
-    alert->is_restored = true;
     alert->active_at = state->active_at;
     alert->fired_at = state->active_at + for_ns;
     mutex_unlock(&eval->group->lock);
@@ -426,95 +412,120 @@ static bool restore_kept(struct rule_eval *eval, const struct stored_states *sta
 
 /* ---- Alerts that are held or have ended ---- */
 
-/* Creates an alert that the rule no longer returns. It is held, or else resolved. */
+/* Creates an alert that the rule no longer returns. It is held from `since`, or else resolved. */
 static void add_absent(struct rule_eval *eval, const struct stored_state *state,
-                       const struct rule_element *element)
+                       const struct rule_element *element, rule_time since)
 {
     struct rule *rule = eval->rule;
-    const bool is_held = state->held_until != RULE_NEVER;
     const struct labels annotations = rule_templates_expand_annotations(eval, element);
-
     mutex_lock(&eval->group->lock);
     struct rule_alert *alert = alerting_add(rule, state->key, state->labels, annotations);
     alert->value = element->v;
-    alert->active_at = eval->tick->at;
-    alert->is_restored = true;
-    alert->found_at = found_at(rule, state) / RULE_NS_PER_MS;
-    alert->held_until = state->held_until;
-    if (is_held)
-        alert->no_data_since = max_i64(state->last_alive, state->ended_at);
+    alert->active_at = state->active_at;
+    if (since != RULE_NEVER)
+        missing_data_begin_hold(eval->env, alert, since);
+
     if (has_fired(rule, state)) {
-        alert->state = RULE_INACTIVE;
         alert->fired_at = state->active_at + rule->spec.for_ms * RULE_NS_PER_MS;
-        alert->resolved_at = is_held ? alert->no_data_since : eval->tick->at;
+        alert->is_only_held = since != RULE_NEVER;
         alert->is_local = true;
+        alert->state = alert->is_only_held ? RULE_FIRING : RULE_INACTIVE;
+        alert->resolved_at = alert->is_only_held ? RULE_NEVER : eval->tick->at;
+    } else {
+        alert->active_at += eval->tick->at - state->last_alive;
     }
     mutex_unlock(&eval->group->lock);
-    restore_for(eval, state, alert);
 }
 
-/* Restores those of the states in `absent`, by key, that the expression returned. */
+/* Restores a state, given what its expression would have returned without failed scrapes. */
+static void restore_from_series(struct rule_eval *eval, struct stored_state *state,
+                                const struct second_query *query, const struct promql_run *run,
+                                const struct promql_series *series)
+{
+    /* A stored hold has lasted if no step after its beginning lacks the alert. */
+    const bool has_marker = state->ended_at != RULE_NEVER;
+    const wall_ms from = has_marker ? state->ended_at / RULE_NS_PER_MS : run->end_ms;
+    const size_t steps = (size_t)(max_i64(run->end_ms - from, 0) / run->step_ms) + 1;
+    const bool is_returned = series->n >= steps && series->t[series->n - 1] == run->end_ms &&
+                             series->t[series->n - steps] < from + run->step_ms &&
+                             series->t[series->n - steps] >= from;
+    if (!is_returned && (has_marker || !has_fired(eval->rule, state)))
+        return;
+
+    /* The hold continues from the failure, and may just have run out. */
+    const int64_t grace_ms = eval->env->missing_data_grace_ms;
+    const int64_t age_ms =
+        is_returned ? min_i64(query->view.interrupted_ms, grace_ms - 1) : grace_ms;
+    const rule_time since = is_returned || query->view.has_expired
+                                ? eval->tick->at - age_ms * RULE_NS_PER_MS
+                                : RULE_NEVER;
+    struct rule_alert *alert = alerting_find(eval->rule, state->key);
+    if (!alert) {
+        const struct rule_element element = { .labels = series->labels,
+                                              .v = series->v[series->n - 1] };
+        add_absent(eval, state, &element, since);
+    } else if (has_marker) {
+        const int64_t held_ns =
+            has_fired(eval->rule, state) ? 0 : alert->active_at - state->ended_at;
+        state->active_at += max_i64(held_ns, 0);
+        state->last_alive += max_i64(held_ns, 0);
+        restore_present(eval, state, alert);
+    } else if (is_returned) {
+        mutex_lock(&eval->group->lock);
+        missing_data_begin_hold(eval->env, alert, since);
+        mutex_unlock(&eval->group->lock);
+    }
+}
+
+/* Restores those of the states in `absent`, by key, that the expression has returned. */
 static bool restore_absent(struct rule_eval *eval, struct map64 *absent, struct err *err)
 {
-    rule_time first = INT64_MAX, last = INT64_MIN;
-    const struct stored_state *state;
-    for (size_t cursor = 0; (state = map64_next(absent, &cursor)) != NULL;) {
-        first = min_i64(first, state->last_alive);
-        last = max_i64(last, state->last_alive);
-    }
-    if (first > last)
-        return true;
+    wall_ms first = eval->query_ms;
+    struct stored_state *state;
+    for (size_t cursor = 0; (state = map64_next(absent, &cursor)) != NULL;)
+        first = min_i64(first, state->last_alive / RULE_NS_PER_MS);
 
-    /* A failed scrape from before the last evaluation may have been committed after it. */
+    /* A scrape from before the last evaluation may have been committed after it. */
     const int64_t interval_ms = eval->group->spec.interval_ms;
-    struct look_back look_back = { .length_ms = (last - first) / RULE_NS_PER_MS + 2 * interval_ms };
-    look_back.step_ms = max_i64(interval_ms, look_back.length_ms / STEPS_MAX);
-    if (!look_back_local(eval, last, &look_back, err))
-        return false;
-
-    bool has_inactive = false;
-    for (size_t i = 0; i < look_back.n; i++) {
-        const struct labels labels = alerting_labels(eval, &look_back.v[i].element);
+    const int64_t length_ms = eval->query_ms - first + 2 * interval_ms;
+    const struct promql_run run = range_until(eval, eval->query_ms * RULE_NS_PER_MS, length_ms,
+                                              max_i64(interval_ms, length_ms / STEPS_MAX));
+    struct second_query query;
+    (void)second_query_prepare(&query, eval, run.start_ms);
+    const bool ok = second_query_run(&query, run, err);
+    for (size_t i = 0; ok && i < query.result->n; i++) {
+        const struct promql_series *series = &query.result->series[i];
+        if (series->n == 0)
+            continue;
+        const struct rule_element element = { .labels = series->labels,
+                                              .v = series->v[series->n - 1] };
+        const struct labels labels = alerting_labels(eval, &element);
         state =
             map64_remove(absent, series_key_of(&eval->scratch, eval->group->spec.seed, labels).a);
-        if (!state)
-            continue;
-        add_absent(eval, state, &look_back.v[i].element);
-        has_inactive |= has_fired(eval->rule, state);
+        if (state)
+            restore_from_series(eval, state, &query, &run, series);
     }
-    promql_result_free(look_back.result);
+    second_query_deinit(&query);
 
     /* The stored copy of such an alert may be resolved before the next evaluation. */
-    if (has_inactive && !eval->env->restores_at_once)
+    if (!eval->env->restores_at_once)
         alerting_send(eval);
-    return true;
+    return ok;
 }
 
 static bool restore_states(struct rule_eval *eval, const struct stored_states *states,
                            struct err *err)
 {
     struct map64 absent = { 0 };
-    for (size_t i = 0; i < states->n; i++) {
-        struct stored_state *state = &states->v[i];
+    for (struct stored_state *state = states->v; state < states->v + states->n; state++) {
         struct rule_alert *alert = alerting_find(eval->rule, state->key);
-        const bool has_ended = state->ended_at != RULE_NEVER;
-        const bool is_recent = state->last_alive / RULE_NS_PER_MS >= oldest_hold_time(eval);
-        state->held_until = RULE_NEVER;
-        if (is_recent && (!alert || has_ended))
-            state->held_until = missing_data_restored_hold(
-                eval, state->labels, found_at(eval->rule, state), state->ended_at);
-
-        const bool is_held = state->held_until != RULE_NEVER;
-        if (has_ended && !is_held)
-            continue;
-        if (alert)
+        if (alert && alert->keep_firing_since == RULE_NEVER && state->ended_at == RULE_NEVER)
             restore_present(eval, state, alert);
-        else if (is_held || (is_recent && has_fired(eval->rule, state) &&
-                             missing_data_shows_recovery(eval, state->labels, state->last_alive)))
+        else if (state->last_alive / RULE_NS_PER_MS >= oldest_hold_time(eval))
             map64_put(&absent, state->key, state);
     }
 
-    const bool ok = restore_absent(eval, &absent, err);
+    const bool ok = absent.count == 0 || restore_absent(eval, &absent, err);
     map64_deinit(&absent);
     return ok;
 }

@@ -147,6 +147,10 @@ struct rule_env {
     /* For how long an alert is held while the scrape of its target fails. It is at most
      * ALERT_GRACE_MS_MAX, and 0 holds no alert. */
     int64_t missing_data_grace_ms;
+    const _Atomic wall_ms
+        *scrape_failed_at;            /* The start of the last failure, or NULL if unknown. */
+    struct rule_group *const *groups; /* All of them, to find the rule that records a series. */
+    size_t groups_count;
 
     /* Labels to remove from the alert states that remote_query returns, because they were added
      * after the ruler wrote the series. */
@@ -159,8 +163,8 @@ struct rule_env {
     /* Called before a query starts. The result is passed back in rule_report.begun. May be NULL. */
     size_t (*query_begins)(void *arg, struct str query);
 
-    /* Restarts the query timeout before the alerts of a rule are restored. May be NULL. */
-    void (*renew_timeout)(void *arg);
+    /* Restarts the query timeout, and shortens it to limit_ms. May be NULL. */
+    void (*renew_timeout)(void *arg, int64_t limit_ms);
 
     /* Independent rules form batches (struct rule_evaluation). The callbacks must then be
      * thread-safe. */
@@ -315,15 +319,13 @@ struct rule_alert {
     uint64_t key; /* The hash of the labels. */
 
     /* The remaining fields are private. */
-    wall_ms found_at; /* The timestamp of the last query that returned it. */
-    bool found;       /* The running evaluation has returned this label set. */
-    bool is_restored; /* It began before a restart. */
-    bool had_fired;   /* It fired before that restart, and ends like a firing alert. */
-    bool is_local;    /* It is inactive, and this process never sent it as firing. */
+    bool found;        /* The running evaluation has returned this label set. */
+    bool had_fired;    /* It is pending after a restart, and ends like a firing alert. */
+    bool is_only_held; /* It is firing, and would not be without its hold. */
+    bool is_local;     /* It fired before a restart, and this process has not sent that. */
 };
 
-/* Returns true if the alert is held for missing data at `now`. It is then pending, inactive, or
- * firing because of keep_firing_for. */
+/* Returns true if the alert is held for missing data at `now`. It is then pending or firing. */
 static inline bool rule_alert_is_held(const struct rule_alert *alert, rule_time now)
 {
     return now < alert->held_until;

@@ -10,6 +10,7 @@
 #include "base/lock.h"
 #include "base/map.h"
 #include "base/refcount.h"
+#include "model/storage/unbroken.h"
 #include "rules/rules.h"
 #include "template/template.h"
 
@@ -73,19 +74,10 @@ struct active_alerts {
     struct map64 by_key;
 };
 
-/* What an expression needs from a target. See missing_data.c. */
-struct rule_inputs {
-    bool has_up;       /* It selects `up`. */
-    bool has_recorded; /* It selects the result of a recording rule, by the colon in its name. */
-    int64_t range_ms;  /* Its shortest range, or 0 if it has none. */
-    int64_t reach_ms;  /* Its longest range, including those of subqueries, or 0. */
-};
-
 struct rule {
     /* Allocated in the group's arena. The expression is in canonical form. */
     struct rule_spec spec;
     struct promql_expr *expr;
-    struct rule_inputs inputs;
 
     /* NULL if no label or annotation contains a template action. */
     struct template_renderer *renderer;
@@ -101,6 +93,7 @@ struct rule {
     atomic_bool awaits_history; /* See rule_groups_await_history(). */
 
     /* The following fields are visible to other threads. */
+    _Atomic wall_ms queried_at; /* The timestamp of its running or last successful query, or 0. */
     struct active_alerts active;
     const char *health;
     struct str last_error;           /* Allocated on the heap. */
@@ -133,9 +126,10 @@ struct rule_group {
     /* Template steps that this evaluation used beyond the allowance of each expansion. They are
      * counted only for API groups. */
     _Atomic uint64_t template_steps;
-    atomic_bool superseded;       /* A reload has replaced or removed the group. */
-    _Atomic rule_time overdue_at; /* See M4 in manager.c. */
-    atomic_bool has_kept_up;      /* See rule_group_has_kept_up(). */
+    _Atomic int64_t second_queries_ms; /* The time that second_query_run() has used in it. */
+    atomic_bool superseded;            /* A reload has replaced or removed the group. */
+    _Atomic rule_time overdue_at;      /* See M4 in manager.c. */
+    atomic_bool has_kept_up;           /* See rule_group_has_kept_up(). */
 
     struct mutex lock; /* Protects the fields that other threads read. Rank 4. */
     double evaluation_s;
@@ -148,7 +142,8 @@ struct rule_eval {
     struct rule *rule;
     const struct rule_env *env;
     const struct rule_tick *tick;
-    int64_t query_ms; /* The timestamp of the query and of the resulting samples. */
+    int64_t query_ms;   /* The timestamp of the query and of the resulting samples. */
+    int64_t elapsed_ms; /* Since the previous query, or 0. */
     struct arena arena;
     struct buf scratch;
     struct label *labels; /* Scratch space for rule_labels(). */
@@ -163,7 +158,6 @@ struct rule_eval {
      * failed. */
     bool rejected;
     bool alerts_sent; /* The alerts were sent, even if writing their series failed. */
-    bool is_repeated; /* The query runs, or has to run, a second time. See missing_data_update(). */
 };
 
 /* Returns true if the evaluation was cancelled. */
@@ -173,6 +167,15 @@ bool rule_is_cancelled(const struct rule_env *env);
  * the end of the running query instead. */
 void rule_report(const struct rule_eval *eval, const char *what, const struct err *err,
                  const struct promql_stats *stats);
+
+/* Runs and reports a local query, for at most limit_ms. */
+MUST_CHECK bool rule_run_query(struct rule_eval *eval, const struct promql_expr *expr,
+                               const struct promql_run *run, int64_t limit_ms,
+                               struct promql_result **result, struct err *err);
+
+/* Converts a vector or scalar result to elements that borrow its labels and histograms. */
+MUST_CHECK bool rule_elements_of(struct rule_eval *eval, const struct promql_result *result,
+                                 struct rule_elements *out, struct err *err);
 
 /* Runs an instant query at at_ms, locally or through the remote query callback. The elements are
  * valid as long as both eval->arena and *result. The caller initializes *result to NULL and frees
@@ -277,25 +280,35 @@ void alerting_publish_unknown(struct rule_eval *eval);
 struct rule_alert *alerting_add(struct rule *rule, uint64_t key, struct labels labels,
                                 struct labels annotations);
 
-/* Sets rule->inputs. */
-void missing_data_init(struct rule *rule);
-
-/* Sets or clears no_data_since and held_until of the rule's alerts that are not marked as found.
- * The caller must not hold the group's lock. Returns false if the query has to be repeated first,
- * because a target has just returned, and that scrape may have been committed after the query. */
-[[nodiscard]] bool missing_data_update(struct rule_eval *eval);
+/* Begins and ends the holds of the rule's alerts that are not marked as found. The caller must not
+ * hold the group's lock. */
+void missing_data_update(struct rule_eval *eval);
 
 /* Returns true if alerts are held at all. */
 bool missing_data_applies(const struct rule_env *env);
+void missing_data_begin_hold(const struct rule_env *env, struct rule_alert *alert, rule_time since);
 
-/* Returns true if the absence of an alert from before the restart is a recovery. That takes enough
- * scrapes of its targets by this process. */
-bool missing_data_shows_recovery(struct rule_eval *eval, struct labels labels, rule_time found_at);
+/* The query of a rule as if no scrape had failed. Only `result` and `view` are public. */
+struct second_query {
+    struct promql_result *result;
+    struct unbroken_view view;
 
-/* Returns until when a restored alert is held, or RULE_NEVER. `ended_at` is the time of its
- * staleness marker, or RULE_NEVER if it has none. */
-rule_time missing_data_restored_hold(struct rule_eval *eval, struct labels labels,
-                                     rule_time found_at, rule_time ended_at);
+    struct rule_eval *eval;
+    struct unbroken_options options;
+    bool is_open;
+    struct columns_account account;
+    struct memory_reservation memory;
+    struct input *inputs;
+    size_t inputs_count, inputs_capacity, depth;
+    struct recomputed *recomputed;
+};
+
+/* Prepares a query for the times from start_ms on. Returns false if it need not run, because no
+ * failure or restart can affect it. The caller calls second_query_deinit() in either case. */
+bool second_query_prepare(struct second_query *query, struct rule_eval *eval, wall_ms start_ms);
+MUST_CHECK bool second_query_run(struct second_query *query, struct promql_run run,
+                                 struct err *err);
+void second_query_deinit(struct second_query *query);
 
 /* The prefix of every alert template. Column numbers in error messages include it. */
 #define TEMPLATE_VARIABLES                                                                         \

@@ -34,6 +34,7 @@
 #include "io/os/thread.h"
 #include "model/duration.h"
 #include "model/sample.h"
+#include "model/storage/unbroken.h"
 #include "scrape/append_int.h"
 #include "scrape/content_type_int.h"
 #include "scrape/schedule_int.h"
@@ -152,6 +153,7 @@ struct scrape {
     struct scrape_append_rules rules;
     series_ref reports[REPORTS];
     bool has_succeeded;
+    bool has_series;          /* It has stored a response since its last failure. */
     uint64_t rejected_series; /* See struct append_target. */
 
     struct scrape_request request;
@@ -173,6 +175,7 @@ struct shard {
     struct map64 running;        /* Maps a target's address in memory to its struct scrape. */
     LIST_HEAD(, scrape) scrapes; /* Also holds those that are stopping. */
     struct time_slots time_slots;
+    uint32_t failures; /* Counts the targets that have begun to fail. */
     struct response_state *spare;
 
     /* spare_idle counts the spares that were unused since the last trim. */
@@ -489,7 +492,7 @@ static void write_final_markers(void *arg)
 static void on_first_missed_scrape(void *arg)
 {
     struct scrape *scrape = arg;
-    scrape->run.timestamp = clock_wall_ms();
+    scrape->run.timestamp = unbroken_ordinary_time(clock_wall_ms());
     scrape->timer.fire = write_final_markers;
     loop_timer_in(scrape->shard->loop, &scrape->timer,
                   scrape->schedule.interval_ms + scrape->schedule.interval_ms / 10);
@@ -572,6 +575,18 @@ static void log_rejected_samples(const struct scrape *scrape,
     }
 }
 
+/* Gives the rest of a failed scrape a timestamp of its own. Rules can then tell which series
+ * that failure has ended (model/storage/unbroken.h). */
+static void begin_failure(struct scrape *scrape)
+{
+    scrape->run.timestamp = unbroken_failure_time(
+        scrape->run.timestamp, scrape->schedule.interval_ms, scrape->shard->failures++);
+
+    _Atomic wall_ms *failed_at = scrape->shard->scraper->options.failed_at;
+    if (failed_at)
+        *failed_at = clock_wall_ms();
+}
+
 /* Appends the report series, commits the batch and schedules the next scrape. */
 static void finish_scrape(struct scrape *scrape, const struct scrape_append_counts *counts)
 {
@@ -618,6 +633,9 @@ static void fail_scrape(struct scrape *scrape, const struct scrape_append_counts
 {
     log_debug("Scrape failed", LOG_STR("scrape_pool", scrape->job->config->job_name),
               LOG_STR("target", scrape->target->url), LOG_ERR(&scrape->run.err));
+    if (scrape->has_series)
+        begin_failure(scrape);
+    scrape->has_series = false;
     if (scrape->run.appender)
         mark_all_stale(scrape);
     finish_scrape(scrape, counts);
@@ -645,13 +663,16 @@ static void parse_next_slice(void *arg)
         loop_timer_in(scrape->shard->loop, &scrape->timer, 0);
         return;
     case SCRAPE_APPEND_DONE:
+        scrape->has_series = true;
         scrape->rejected_series = appender->counts.capped;
-        if (appender->counts.capped)
+        if (appender->counts.capped) {
             err_set(
                 &scrape->run.err, ERR_LIMIT,
                 "not enough memory: %llu series were rejected because the target or its job "
                 "creates too many (limited by TOCSIN_MEMORY_LIMIT); its other series are stored",
                 (unsigned long long)appender->counts.capped);
+            begin_failure(scrape);
+        }
         finish_scrape(scrape, &appender->counts);
         return;
     case SCRAPE_APPEND_FAILED: {
@@ -939,9 +960,9 @@ static void begin_scrape(void *arg)
 
     observe_interval(scrape, now);
     scrape->run.due = scrape->schedule.due;
-    scrape->run.timestamp =
+    scrape->run.timestamp = unbroken_ordinary_time(
         schedule_start_scrape(&scrape->schedule, clock_mono(), wire_time_to_ms(now),
-                              scrape->shard->scraper->options.tolerance_ms);
+                              scrape->shard->scraper->options.tolerance_ms));
     scrape->run.started_wall = now;
     scrape->run.watch = stopwatch_start();
     scrape->run.err.code = ERR_NONE;

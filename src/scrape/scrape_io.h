@@ -31,6 +31,9 @@ struct scraper_options {
     /* The seed for scrape offsets within the interval. It differs between replicas. */
     uint64_t offset_seed;
 
+    /* If not NULL, it is set to the time whenever a target begins to fail, before the commit. */
+    _Atomic wall_ms *failed_at;
+
     /* Called on a scraper thread when fetching a response fails, for scrape_failure_log_file. May
      * be NULL. */
     void (*failed)(void *arg, const struct scrape_config *job, const struct target *target,

@@ -704,7 +704,7 @@ static void write_summary(struct why *why, const struct subject *subject, struct
 {
     if (subject->firing && subject->firing->no_data_since) {
         buf_c(text, "The alert has had ");
-        alert_describe_no_data(text, subject->labels, subject->firing->no_data_since);
+        alert_describe_no_data(text, subject->firing->no_data_since);
         buf_c(text, ". ");
     }
 
@@ -917,7 +917,7 @@ static void write_firing(struct why *why, const struct subject *subject, struct 
         write_step(out, "replicas", INFORMATIONAL, text);
     }
     if (subject->firing->no_data_since) {
-        alert_describe_no_data(text, subject->labels, subject->firing->no_data_since);
+        alert_describe_no_data(text, subject->firing->no_data_since);
         append_time(text, "; it goes on firing, and without new data it ends at ",
                     wire_time_to_ms(subject->firing->ends_at));
         write_step(out, "held", INFORMATIONAL, text);

@@ -79,7 +79,7 @@ static void describe_active_alert(struct buf *text, const struct rule_view *rule
     }
     if (alert->no_data_since != RULE_NEVER) {
         buf_c(text, ", but has had ");
-        alert_describe_no_data(text, alert->labels, alert->no_data_since / RULE_NS_PER_MS);
+        alert_describe_no_data(text, alert->no_data_since / RULE_NS_PER_MS);
     }
 }
 

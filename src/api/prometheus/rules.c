@@ -89,8 +89,7 @@ static void write_alerts(struct json_writer *w, const struct rules_body *body,
             write_alert(w, body, rule->alerts[i]);
 }
 
-/* Lists the first alerts that left the rule's result while the scrape of their target failed. The
- * `alerts` member omits those of them that were firing. */
+/* Lists the first alerts that have left the rule's result because of a failed scrape. */
 static void write_missing_data(struct json_writer *w, const struct rule_view *rule)
 {
     enum { LISTED_MAX = 10 };

@@ -161,6 +161,9 @@ struct series_ops {
     /* The source decodes the whole series in each read, so reading it in parts saves nothing. Such
      * a series should not be merged with others. */
     bool reads_whole;
+
+    /* The samples depend on the end of the read, so a query must read each of its steps alone. */
+    bool reads_steps;
 };
 
 /* Appends the samples with mint <= t <= maxt to `out`, including staleness markers. Fails with

@@ -314,6 +314,7 @@ struct notify_alert {
         const struct alert *value; /* The flush holds a reference. NULL if no end was read. */
         struct wire_time at;
         enum alert_end kind;
+        wall_ms no_data_since; /* See alert_reports_no_data_since(). */
     } end;
 };
 struct notify_flush;

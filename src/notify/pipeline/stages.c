@@ -433,6 +433,7 @@ void notify_read_end(const struct notifier *notifier, struct notify_alert *alert
         .value = alert_retain(slot->value),
         .at = slot->ends_at,
         .kind = alert_store_classify_end(notifier->alerts, slot),
+        .no_data_since = alert_reports_no_data_since(slot->reports, slot->ends_at),
     };
 }
 
@@ -882,6 +883,7 @@ static bool build_notification(struct stage_call *call, struct delivery *deliver
             .alert = alert_retain(resolved ? alert->end.value : alert->slot->value),
             .ends_at = resolved ? alert->end.at : alert->slot->ends_at,
             .ack = resolved ? NULL : copy_ack(call, notification, alert->slot),
+            .no_data_since = resolved ? alert->end.no_data_since : 0,
             .resolved = resolved,
         };
         item->is_change = is_change(delivery, entry, item);

@@ -276,7 +276,8 @@ struct ranked_alert {
 struct survey {
     struct ranked_alert *ranked;     /* All alerts, in the order of the list. */
     const struct render_alert *lead; /* The first firing one, or else the first, as disclosed(). */
-    size_t firing_count;
+    size_t firing_count, no_data_count;
+    wall_ms no_data_since;
     bool summaries_differ, descriptions_differ;
     struct str comment;           /* That of all acknowledgements, or empty if they differ. */
     struct wire_time first_start; /* Of the firing alerts. */
@@ -363,6 +364,11 @@ static struct survey survey_alerts(struct arena *arena, const struct render_data
         const struct render_alert *alert = data->alerts[i];
         survey.summaries_differ |= !str_eq(summary_of(alert), summary);
         survey.descriptions_differ |= !str_eq(description_of(alert), description);
+        if (alert->no_data_since) {
+            if (survey.no_data_count == 0 || alert->no_data_since < survey.no_data_since)
+                survey.no_data_since = alert->no_data_since;
+            survey.no_data_count++;
+        }
         if (is_firing(alert)) {
             survey.firing_count++;
             if (wire_time_cmp(alert->starts_at, survey.first_start) < 0)
@@ -380,11 +386,18 @@ static struct str status_text(struct arena *arena, const struct render_data *dat
 {
     if (data->origin.is_announcement)
         return STR("ANNOUNCEMENT");
+    const size_t no_data_count = survey->no_data_count;
+    if (survey->firing_count == 0 && no_data_count > 0 && no_data_count < data->alerts_count)
+        return arena_printf(arena, "RESOLVED, %zu WITH NO DATA", no_data_count);
     if (survey->firing_count == 0)
-        return STR("RESOLVED");
-    return arena_printf(arena, "FIRING:%zu%s%s", survey->firing_count,
+        return no_data_count > 0 ? STR("RESOLVED, NO DATA") : STR("RESOLVED");
+
+    const struct str no_data =
+        no_data_count > 0 ? arena_printf(arena, ", %zu RESOLVED WITH NO DATA", no_data_count)
+                          : STR("");
+    return arena_printf(arena, "FIRING:%zu%s%s%s", survey->firing_count,
                         data->origin.step > 0 ? ", ESCALATED" : "",
-                        data->origin.failed_receiver.n > 0 ? ", FALLBACK" : "");
+                        data->origin.failed_receiver.n > 0 ? ", FALLBACK" : "", no_data.p);
 }
 
 /* Names the lead alert. The parentheses have its severity, the grouping labels that the name lacks,
@@ -587,6 +600,27 @@ static struct str reason_text(struct arena *arena, const struct render_data *dat
     return str_trim(arena_str_take(arena, &text));
 }
 
+static struct str no_data_text(struct arena *arena, const struct render_data *data,
+                               const struct survey *survey)
+{
+    struct buf text = { 0 };
+    if (survey->no_data_count < data->alerts_count)
+        buf_printf(&text, "For %zu of the resolved alerts, data", survey->no_data_count);
+    else
+        buf_c(&text, "Data");
+    buf_c(&text, " has been missing since ");
+    go_time_format(&text, TIME_LAYOUT,
+                   &(struct go_time){ .t = wire_time_from_ms(survey->no_data_since) });
+    buf_c(&text, ", so the problem may persist.");
+    return arena_str_take(arena, &text);
+}
+
+static void add_to_reason(struct arena *arena, struct message *message, struct str sentence)
+{
+    const struct str parts[] = { message->reason, STR(" "), sentence };
+    message->reason = str_trim(arena_concat(arena, parts, ARRAY_LEN(parts)));
+}
+
 static struct str period_text(struct arena *arena, const struct render_data *data,
                               const struct survey *survey)
 {
@@ -703,6 +737,8 @@ const struct message *message_build(struct arena *arena, const struct render_dat
                                         /*excluded=*/(struct labels){ 0 }, "\n"),
         .period = period_text(arena, data, &survey),
         .origin = data->origin,
+        .no_data_count = survey.no_data_count,
+        .no_data_since = survey.no_data_since,
     };
     message->subject = subject_text(arena, message, &survey);
     message->title =
@@ -710,10 +746,10 @@ const struct message *message_build(struct arena *arena, const struct render_dat
     message->description = description_text(arena, &survey, message->title);
     if (message->is_firing && (!data->disclosure || data->disclosure->shows_reason))
         message->reason = reason_text(arena, data, &survey);
-    if (data->substitute_reason.n > 0) {
-        const struct str parts[] = { message->reason, STR(" "), data->substitute_reason };
-        message->reason = str_trim(arena_concat(arena, parts, ARRAY_LEN(parts)));
-    }
+    if (survey.no_data_count > 0)
+        add_to_reason(arena, message, no_data_text(arena, data, &survey));
+    if (data->substitute_reason.n > 0)
+        add_to_reason(arena, message, data->substitute_reason);
 
     add_links(arena, message, data, &survey);
     if (data->alerts_count > 1)
@@ -827,6 +863,14 @@ void message_write_json(struct arena *arena, struct json_writer *writer,
             jw_kv(writer, STR("integration"), str_c(origin->failure.integration));
             jw_kv(writer, STR("cause"), str_c(origin->failure.cause));
         }
+        jw_object_end(writer);
+    }
+    if (message->no_data_count > 0) {
+        struct buf since = { 0 };
+        rfc3339_write_ms(&since, wire_time_from_ms(message->no_data_since));
+        jw_key_object(writer, STR("missingData"));
+        jw_kv_u64(writer, STR("alerts"), message->no_data_count);
+        jw_kv(writer, STR("since"), arena_str_take(arena, &since));
         jw_object_end(writer);
     }
     jw_object_end(writer);

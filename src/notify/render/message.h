@@ -36,7 +36,7 @@ struct message {
     struct str change;  /* Such as "New: Down on db3 and 2 more", or empty if no alert is marked. */
     struct str subject; /* The kind of change, the name and the summary. */
     struct str title;   /* "[status] subject", within MESSAGE_TITLE_MAX. */
-    struct str reason;  /* Escalation, fallback, responders and substitute. It may be empty. */
+    struct str reason;  /* Escalation, fallback, responders, missing data, substitute, or empty. */
     struct str description, labels; /* What all alerts have in common. */
     struct str annotations;         /* The common ones that no other part shows, one per line. */
     struct str period;              /* When the alerts started or ended. */
@@ -50,6 +50,10 @@ struct message {
     size_t alerts_count, omitted_count;
 
     struct notification_origin origin;
+
+    /* The alerts that are resolved only because their data is missing, and the earliest failure. */
+    size_t no_data_count;
+    wall_ms no_data_since;
 };
 
 /* Builds the message. It may point into the source of data. */

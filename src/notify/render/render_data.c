@@ -549,6 +549,7 @@ static void alert_from(struct arena *arena, const struct notification_alert *not
         .generator_url = alert->schema->generator_url,
         .fingerprint = arena_str_take(arena, &fp),
         .ack = notified->ack,
+        .no_data_since = notified->no_data_since,
         .is_change = notified->is_change,
     };
 }

@@ -26,6 +26,7 @@ struct render_alert {
     const struct zone *local_zone; /* Applies to the times that have its offset. May be NULL. */
     struct str generator_url, fingerprint;
     const struct notification_ack *ack; /* For actionable messages only. May be NULL. */
+    wall_ms no_data_since;              /* See struct notification_alert. */
     bool is_change;                     /* See struct notification_alert. */
 };
 

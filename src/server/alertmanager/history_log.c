@@ -407,7 +407,7 @@ void history_log_alert(struct history_log *log, wall_ms now, const struct alert 
     if (!fires && no_data_since) {
         struct buf cause = { 0 };
         buf_c(&cause, "with ");
-        alert_describe_no_data(&cause, event.labels, no_data_since);
+        alert_describe_no_data(&cause, no_data_since);
         event.text = arena_str_take(&log->arena, &cause);
     }
     history_add_alert(log->history, alert->fp, &event);

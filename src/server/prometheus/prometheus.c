@@ -81,6 +81,7 @@ struct prometheus {
     struct api_rules *api_rules; /* NULL without --ruler.path. */
     struct rules_thread *rules;
     struct scrape_manager *scrape_manager;
+    _Atomic wall_ms scrape_failed_at;
     struct remote_write_service *remote_write;
     struct remote_reader *remote_reader;
     struct ha_service *ha_tracker;
@@ -684,6 +685,9 @@ static bool start_rules(struct prometheus *prom, struct err *err)
         .grace_ms = flags->rules.for_grace_period_ms,
         .short_restart_ms = hides_restarts(prom) ? SHORT_RESTART_MS : 0,
         .missing_data_grace_ms = flags->rules.missing_data_grace_ms,
+        /* The failures of another scraper can arrive by remote write. */
+        .scrape_failed_at =
+            flags->web.enable_remote_write_receiver ? NULL : &prom->scrape_failed_at,
         .query_timeout_ms = flags->query.timeout_ms,
         .lookback_ms = flags->query.lookback_delta_ms,
         .samples_max = prom->api.query.samples_max,
@@ -739,8 +743,8 @@ static void describe_targets(struct prometheus *prom)
 
 static bool start_scraping(struct prometheus *prom, struct err *err)
 {
-    if (!scrape_manager_start(prom->process, tsdb_storage(prom->db), prom->discovery,
-                              &prom->scrape_manager, err))
+    if (!scrape_manager_start(prom->process, tsdb_storage(prom->db), &prom->scrape_failed_at,
+                              prom->discovery, &prom->scrape_manager, err))
         return false;
     remote_write_set_scrape_pools(prom->remote_write, scrape_manager_pools(prom->scrape_manager));
     describe_targets(prom);

@@ -214,8 +214,8 @@ static void collect_metrics(void *stats, void *arg)
 }
 
 bool scrape_manager_start(const struct process *process, struct storage *storage,
-                          struct discovery_stats *stats, struct scrape_manager **out,
-                          struct err *err)
+                          _Atomic wall_ms *failed_at, struct discovery_stats *stats,
+                          struct scrape_manager **out, struct err *err)
 {
     const struct options *flags = process->options;
     struct scrape_manager *manager = MEM_NEW(struct scrape_manager);
@@ -238,6 +238,7 @@ bool scrape_manager_start(const struct process *process, struct storage *storage
         .monitored = process->alerting != NULL,
         .seed = process->seed,
         .offset_seed = str_hash(process->hostname, 0),
+        .failed_at = failed_at,
         .failed = log_scrape_failure,
         .arg = manager,
     };

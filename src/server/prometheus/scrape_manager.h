@@ -15,10 +15,10 @@
 struct scrape_manager;
 
 /* Starts the threads. Scraping begins when the first configuration is applied. *out must be stopped
- * even after a failure. */
+ * even after a failure. For failed_at, see struct scraper_options. */
 MUST_CHECK bool scrape_manager_start(const struct process *process, struct storage *storage,
-                                     struct discovery_stats *stats, struct scrape_manager **out,
-                                     struct err *err);
+                                     _Atomic wall_ms *failed_at, struct discovery_stats *stats,
+                                     struct scrape_manager **out, struct err *err);
 
 /* Fails if no HTTP client can be built for one of the scrape configurations. */
 MUST_CHECK bool scrape_manager_check(const struct config *config, struct err *err);

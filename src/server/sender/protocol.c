@@ -32,6 +32,7 @@ enum {
     ITEM_ACK_EXPIRES_AT,
     ITEM_ACK_COMMENT,
     ITEM_ACK_HAS_ENDED,
+    ITEM_NO_DATA_SINCE,
     ITEM_FIELDS
 };
 enum {
@@ -259,6 +260,7 @@ static void write_alerts(struct buf *out, const struct notification *notificatio
         write_time(out, ITEM_ENDS_AT, item->ends_at);
         pb_write_bool(out, ITEM_RESOLVED, item->resolved);
         pb_write_bool(out, ITEM_IS_CHANGE, item->is_change);
+        pb_write_i64(out, ITEM_NO_DATA_SINCE, item->no_data_since);
         if (item->ack) {
             pb_write_str(out, ITEM_RESPONDER, item->ack->responder);
             pb_write_str(out, ITEM_ACK_COMMENT, item->ack->comment);
@@ -296,6 +298,7 @@ static void read_alerts(struct str message, const struct map64 *alerts,
             .alert = alert_retain(map64_get(alerts, pb_u64(&fields[FIELD_ID]))),
             .ends_at = read_time(fields[ITEM_ENDS_AT].bytes),
             .ack = read_ack(&notification->arena, fields),
+            .no_data_since = pb_i64(&fields[ITEM_NO_DATA_SINCE]),
             .resolved = pb_bool(&fields[ITEM_RESOLVED]),
             .is_change = pb_bool(&fields[ITEM_IS_CHANGE]),
         };

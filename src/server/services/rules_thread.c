@@ -66,6 +66,7 @@ struct evaluation {
     struct rules_thread *rules;
     struct rule_work work;
     const struct config *config;
+    struct rule_list *groups;
     struct rule_env env;
     struct loop_call done_call;
 
@@ -94,16 +95,16 @@ static rule_time now_ns(void)
 
 /* ---- on a query thread ---- */
 
-static void renew_timeout(void *arg)
+static void renew_timeout(void *arg, int64_t limit_ms)
 {
     struct worker *worker = arg;
+    worker->job.timeout_ms = min_i64(worker->evaluation->rules->options.query_timeout_ms, limit_ms);
     query_job_renew(&worker->job);
 }
 
 static size_t query_begins(void *arg, struct str query)
 {
     struct worker *worker = arg;
-    renew_timeout(worker);
     worker->query_stopwatch = stopwatch_start();
     return query_log_begin(worker->evaluation->rules->options.queries->log, query);
 }
@@ -324,6 +325,7 @@ static struct rule_env env_of(const struct rules_thread *rules)
         .started_at = rules->started_at,
         .short_restart_ms = rules->options.short_restart_ms,
         .missing_data_grace_ms = rules->options.missing_data_grace_ms,
+        .scrape_failed_at = rules->options.scrape_failed_at,
         .query = { .lookback_ms = rules->options.lookback_ms,
                    .subquery_step_ms = global->evaluation_interval_ms,
                    .samples_max = rules->options.samples_max,
@@ -346,7 +348,10 @@ static void submit_work(struct rules_thread *rules, const struct rule_work *work
     evaluation->workers = 1;
     evaluation->config = config_retain(rules->config);
     evaluation->done_call = (struct loop_call){ .run = evaluation_done, .arg = evaluation };
+    evaluation->groups = rule_list_retain(rules->list);
     evaluation->env = env_of(rules);
+    evaluation->env.groups = evaluation->groups->v;
+    evaluation->env.groups_count = evaluation->groups->n;
     if (rules->options.delivery && !work->retires) {
         alert_evaluation_begin(&evaluation->alerts, rules->options.delivery,
                                rule_group_file(work->group), rule_group_name(work->group));
@@ -417,6 +422,7 @@ static void evaluation_done(void *arg)
         end_alerts(evaluation, /*complete=*/false);
     rule_manager_done(rules->manager, now_ns(), evaluation->work.group);
     config_release(evaluation->config);
+    rule_list_release(evaluation->groups);
     mem_free(evaluation);
     rules->evaluations_count--;
     apply_pending(rules);

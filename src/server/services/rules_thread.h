@@ -35,6 +35,7 @@ struct rules_thread_options {
 
     int64_t resend_ms, outage_tolerance_ms, grace_ms; /* See struct rule_env. */
     int64_t short_restart_ms, missing_data_grace_ms;  /* See struct rule_env. */
+    const _Atomic wall_ms *scrape_failed_at;          /* See struct rule_env. */
 
     /* Limits of one query. All but the timeout apply only to `storage`, and 0 selects a default. */
     int64_t query_timeout_ms, lookback_ms;

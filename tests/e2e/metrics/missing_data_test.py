@@ -12,7 +12,7 @@ import pytest
 
 from harness.cluster_lib import Cluster, Node
 from harness.base import Server, Sink, get_json, rfc3339, samples, scratch, wait_for
-from harness.http_lib import METRICS_TYPE, HttpHandler, HttpServer
+from harness.http_lib import METRICS_TYPE, HttpHandler, HttpServer, ScrapeTarget
 
 pytestmark = [pytest.mark.slow]
 
@@ -25,7 +25,7 @@ scrape_configs:
   static_configs: [{{targets: ["{target}"]}}]
 route: {{receiver: hook, group_by: [alertname], group_wait: 0s, group_interval: 1s}}
 inhibit_rules: [{inhibition}]
-receivers: [{{name: hook, webhook_configs: [{{url: "{hook}"}}]}}]
+receivers: [{{name: hook, message_style: actionable, webhook_configs: [{{url: "{hook}"}}]}}]
 """
 DEAD_HOST_INHIBITS = (
     "{source_matchers: [alertname=TargetDown], target_matchers: [alertname=DiskFull],"
@@ -113,15 +113,20 @@ class Deployment:
 
     def wait_for_rule_states(self, *states):
         def rule_states():
-            return tuple(disk_rule(node)["state"] for node in self.nodes)
+            rules = [disk_rule(node) for node in self.nodes]
+            return tuple(
+                rule["state"]
+                + ", held" * any("heldUntil" in m for m in rule.get("missingData", []))
+                for rule in rules
+            )
 
         wait_for(
             f"the rule states {states}", lambda: rule_states() == states, deadline=60, every=0.1
         )
 
     def wait_for_cause(self, path):
-        """Waits until the response of every replica names the target."""
-        cause = f"because the scrape of {self.target.address} (job node) failed"
+        """Waits until the response of every replica names the cause."""
+        cause = "because a scrape failed"
         for node in self.nodes:
             wait_for(
                 cause,
@@ -171,6 +176,10 @@ def test_target_that_stays_down_resolves_its_alerts_when_the_grace_ends():
 
         # The evaluation that finds the failure may be dated up to one interval earlier.
         assert time.time() - failed_at >= 6 - 1
+        [resolution] = [b["tocsin"] for b in d.sink.bodies() if b["status"] == "resolved"]
+        assert resolution["title"].startswith("[RESOLVED, NO DATA] DiskFull")
+        assert resolution["missingData"]["alerts"] == 1
+        assert rfc3339(failed_at - 2) < resolution["missingData"]["since"] < rfc3339(failed_at + 5)
         d.wait_for_cause(WHY)
 
 
@@ -219,6 +228,8 @@ def test_held_alert_goes_on_firing_until_its_target_returns():
         assert held["endsAt"] > rfc3339(time.time() + 3000)
         d.target.wait_for_scrapes(3)
         assert samples(port)["tocsin_alerts_stale"] == 0
+        in_rules = get_json(port, "/api/v1/alerts")["data"]["alerts"]
+        assert {a["labels"]["alertname"]: a["state"] for a in in_rules}["DiskFull"] == "firing"
 
         d.target.fail_for()
         wait_for("the end of the hold", lambda: not is_held(), deadline=60, every=0.2)
@@ -245,23 +256,58 @@ def test_replicas_that_see_a_failure_at_different_times_notify_once():
         d.wait_for_rule_states("firing", "firing", "firing")
         d.wait_for_notifications("firing")
         d.target.fail_for(0)
-        d.wait_for_rule_states("inactive", "firing", "firing")
+        d.wait_for_rule_states("firing, held", "firing", "firing")
         d.target.fail_for(0, 1, 2)
-        d.wait_for_rule_states("inactive", "inactive", "inactive")
+        d.wait_for_rule_states(*["firing, held"] * 3)
         d.wait_for_cause(WHY)
-        assert all("heldUntil" in disk_rule(node)["missingData"][0] for node in d.nodes)
         d.target.wait_for_scrapes(8)
 
         # The first replica never reaches the target again, and must not delay the resolution.
         d.target.fail_for(0)
-        d.wait_for_rule_states("inactive", "firing", "firing")
+        d.wait_for_rule_states("firing, held", "firing", "firing")
         d.target.wait_for_scrapes(5)
         assert d.notified() == ["firing"]
         d.target.used = 12
         d.wait_for_notifications("firing", "resolved")
         d.target.wait_for_scrapes(5)
         assert d.notified() == ["firing", "resolved"]
-        assert "no data" not in json.dumps(get_json(d.nodes[0].port, WHY))
+        assert "with no data" not in json.dumps(get_json(d.nodes[0].port, WHY))
+
+
+def test_series_with_other_labels_belongs_only_to_its_own_failure():
+    """All 12 targets have the series of a Pushgateway, and share four timestamps. When half of them
+    fail and the others drop their series in the same second, only the first half is held."""
+    with contextlib.ExitStack() as stack:
+        bodies = [b'pushed{job="batch",instance="",id="%d"} 1\n' % i for i in range(12)]
+        targets = [stack.enter_context(ScrapeTarget(body)) for body in bodies]
+        rules = os.path.join(scratch(), "rules.yml")
+        with open(rules, "w", encoding="ascii") as f:
+            f.write("groups: [{name: g, rules: [{alert: Pushed, expr: pushed == 1}]}]")
+        job = {
+            "job_name": "gateway",
+            "honor_labels": True,
+            "static_configs": [{"targets": [target.address for target in targets]}],
+        }
+        config = {
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+            "rule_files": [rules],
+            "scrape_configs": [job],
+        }
+        flags = ["--scrape.discovery-reload-interval=1s", f"--storage.tsdb.path={scratch()}"]
+        server = Server(json.dumps(config), extra=flags)
+
+        def firing():
+            alerts = get_json(server.port, "/api/v1/alerts")["data"]["alerts"]
+            return {int(alert["labels"]["id"]) for alert in alerts}
+
+        wait_for("all alerts", lambda: len(firing()) == 12, deadline=60)
+        for target in targets[:6]:
+            target.status = 503
+        for target in targets[6:]:
+            target.body = b"other 1\n"
+        wait_for("the holds", lambda: disk_rule(server).get("missingDataCount") == 6, deadline=60)
+        wait_for("the ends", lambda: firing() == set(range(6)), deadline=20)
+        server.stop()
 
 
 def test_grace_above_the_maximum_is_rejected():

@@ -396,7 +396,7 @@ def test_rule_without_series_is_marked_and_can_be_filtered(browser, port):
     assert_usable(browser)
 
 
-def test_rule_names_the_target_of_an_alert_without_data(browser):
+def test_rule_names_an_alert_without_data(browser):
     rules = "groups: [{name: g, interval: 1s, rules: [{alert: DiskFull, expr: disk_used > 90}]}]"
     flags = ["--rules.alert.missing-data-grace=1h", "--scrape.discovery-reload-interval=1s"]
     with ScrapeTarget(b"disk_used 97\n") as target:
@@ -412,9 +412,7 @@ def test_rule_names_the_target_of_an_alert_without_data(browser):
         )
         target.status = 503
         browser.load(server.port, "rules")
-        browser.see(
-            "No data since", f"the scrape of {target.address} (job node) failed", "held until"
-        )
+        browser.see("has had no data since", target.address, "a scrape failed", "held until")
         assert_usable(browser)
         server.stop()
 

@@ -4,7 +4,7 @@
 import "../preloaded";
 import { useState } from "preact/hooks";
 import { getV1, useLive } from "../api";
-import { inRankOrder } from "../naming";
+import { alertText, inRankOrder } from "../naming";
 import { Icon } from "../icons";
 import {
   Empty,
@@ -212,7 +212,7 @@ function GroupSection({
   );
 }
 
-/* Lists the alerts that left the rule's result while the scrape of their target failed. */
+/* Lists the alerts that have left the rule's result because of a failed scrape. */
 function MissingData({ rule, session }: { rule: Rule; session: Session }) {
   const listed = rule.missingData ?? [];
   const more = (rule.missingDataCount ?? 0) - listed.length;
@@ -220,8 +220,8 @@ function MissingData({ rule, session }: { rule: Rule; session: Session }) {
     <>
       {listed.map(({ labels, since, heldUntil }) => (
         <div class="warn selectors">
-          No data since <Time at={since} />, because the scrape of <code>{labels.instance}</code>
-          {labels.job && ` (job ${labels.job})`} failed.{" "}
+          <code>{alertText(labels)}</code> has had no data since <Time at={since} />, because a scrape
+          failed.{" "}
           {heldUntil && (
             <>
               The alert is held until <Time at={heldUntil} />.{" "}

@@ -552,6 +552,21 @@ static void resolved_group_shows_its_last_end_and_no_reason(void **state)
     assert_starts(plain_text(), "[RESOLVED] Down (+1 more)\nEnded 1970-01-01 00:07 UTC\n");
 }
 
+static void resolution_without_data_says_so_in_the_title(void **state)
+{
+    (void)state;
+    ADD_ALERT(.labels = "alertname=Full", .end_minute = 7, .is_resolved = true);
+    ((struct render_alert *)discard_const(added_alerts[0]))->no_data_since = 120000;
+    assert_str(group_message()->title, "[RESOLVED, NO DATA] Full");
+    assert_str(group_message()->reason,
+               "Data has been missing since 1970-01-01 00:02 UTC, so the problem may persist.");
+
+    ADD_ALERT(.labels = "alertname=Slow", .end_minute = 7, .is_resolved = true);
+    assert_str(group_message()->status, "RESOLVED, 1 WITH NO DATA");
+    ADD_ALERT(.labels = "alertname=Down");
+    assert_str(group_message()->status, "FIRING:1, 1 RESOLVED WITH NO DATA");
+}
+
 /* \177 is DEL, and \377 is invalid UTF-8, which becomes U+FFFD. Only the description keeps its line
  * breaks. */
 static void control_characters_become_spaces(void **state)
@@ -773,6 +788,7 @@ int main(void)
         TEST(title_of_a_partial_resolution_names_what_still_fires),
         TEST(alert_without_labels_of_its_own_has_its_full_name),
         TEST(resolved_group_shows_its_last_end_and_no_reason),
+        TEST(resolution_without_data_says_so_in_the_title),
         TEST(control_characters_become_spaces),
         TEST(summary_that_the_title_cuts_is_repeated_in_the_description),
         TEST(title_has_the_grouping_labels_that_the_name_lacks),
