@@ -612,6 +612,13 @@ void nflog_entry_set_unordered(struct nflog_entry *entry)
     entry->resolved_count = 0;
 }
 
+struct nflog_hashes nflog_entry_notified(const struct nflog_entry *entry)
+{
+    return nflog_entry_is_unordered(entry)
+               ? entry->crossed
+               : (struct nflog_hashes){ entry->firing, entry->firing_count };
+}
+
 static void add_firing_to_unresolved(struct arena *arena, struct nflog_entry *entry)
 {
     uint64_t *hashes =
@@ -644,6 +651,16 @@ bool nflog_read(struct nflog *log, struct arena *arena, struct str key, struct n
         nflog_entry_set_unordered(entry);
     }
     return true;
+}
+
+bool nflog_next(struct nflog *log, struct arena *arena, size_t *cursor, struct nflog_entry *entry)
+{
+    while (*cursor < log->slots_count) {
+        const struct stored_entry *stored = log->slots[(*cursor)++];
+        if (stored)
+            return nflog_read(log, arena, stored->key, entry);
+    }
+    return false;
 }
 
 bool nflog_query(struct nflog *log, struct arena *arena, struct str key, struct nflog_entry *entry)

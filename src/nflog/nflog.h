@@ -55,7 +55,8 @@ struct nflog_entry {
     size_t data_count;
     wall_ms received_at; /* When this process wrote or merged it, or INT64_MAX if it was loaded. */
 
-    /* The remaining fields are encoded as receiver data, but do not appear in `data`. */
+    /* The remaining fields are encoded as receiver data, but do not appear in `data`. The lists
+     * are private to notify/pipeline/open_alerts.c. */
     struct nflog_hashes unresolved; /* They were paged, and may no longer be in `firing`. */
     struct nflog_hashes crossed;    /* Those that were firing, if nflog_entry_is_unordered(). */
 
@@ -77,6 +78,9 @@ extern const uint64_t nflog_no_alert;
  * replica. */
 void nflog_entry_set_unordered(struct nflog_entry *entry);
 bool nflog_entry_is_unordered(const struct nflog_entry *entry);
+
+/* Returns the firing alerts of the notification, also if its entry is unordered. */
+struct nflog_hashes nflog_entry_notified(const struct nflog_entry *entry);
 
 struct nflog_stats {
     struct gauge snapshot_size;
@@ -162,6 +166,11 @@ size_t nflog_reserve_bytes(const struct nflog *log);
 /* Removes expired entries, examining at most count_max slots from *cursor, which starts at 0.
  * Returns true if slots remain. */
 bool nflog_gc(struct nflog *log, struct wire_time now, size_t *cursor, size_t count_max);
+
+/* Decodes the entry at or after *cursor, which starts at 0, and advances it. Returns false at the
+ * end. The log may change between two calls, and then an entry that is added may be missed. */
+[[nodiscard]] bool nflog_next(struct nflog *log, struct arena *arena, size_t *cursor,
+                              struct nflog_entry *entry);
 
 /* Returns the callbacks that replicate and persist the log, under the gossip key "nfl". */
 struct replicated_state nflog_replica(struct nflog *log);

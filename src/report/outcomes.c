@@ -464,14 +464,15 @@ static void apply_log_entry(struct reporter *reporter, const struct nflog_entry 
     }
 
     enum outcome_reason reason = reason_of_entry(logged);
-    for (size_t i = 0; i < logged->firing_count; i++) {
+    const struct nflog_hashes firing = nflog_entry_notified(logged);
+    for (size_t i = 0; i < firing.n; i++) {
         if (i >= sent_count)
             reason = i < unsent_from ? REASON_MAYBE_TRUNCATED : REASON_TRUNCATED;
-        struct incident_record *record = record_at(reporter, logged->firing[i], at);
+        struct incident_record *record = record_at(reporter, firing.v[i], at);
         if (record)
             add_evidence(reporter, record, to, reason, at, /*error=*/STR_EMPTY);
 
-        struct incident_record *latest = record_at(reporter, logged->firing[i], INT64_MAX);
+        struct incident_record *latest = record_at(reporter, firing.v[i], INT64_MAX);
         if (!latest || latest == record || to->name.derivation.n)
             continue;
         add_evidence(reporter, latest, to, REASON_LISTED_EARLIER, at, /*error=*/STR_EMPTY);
@@ -496,10 +497,6 @@ static void apply_stored_entry(void *arg, struct str key)
     if (!nflog_read(reporter->log, &reporter->outcomes.scratch, key, &logged) ||
         !nflog_entry_has_notification(&logged))
         return;
-    if (nflog_entry_is_unordered(&logged)) {
-        logged.firing = logged.crossed.v;
-        logged.firing_count = logged.crossed.n;
-    }
 
     /* An allowance for a slow clock could credit an old notification to a new incident. So could
      * an entry from the disk whose time is in the future. */
@@ -535,8 +532,7 @@ static void on_failed(void *arg, const struct notify_failed_attempt *attempt)
         has_user_alert = has_user_alert || !is_builtin(alert->slot);
         struct incident_record *record =
             record_at(reporter, alert->slot->value->nflog_hash, attempt->started_at);
-        const unsigned state = attempt->states ? attempt->states[i] : alert->state;
-        if (record && state == ALERT_FIRING)
+        if (record && attempt->states[i] == ALERT_FIRING)
             add_evidence(reporter, record, to, reason, failure.failed_at, failure.error);
     }
 

@@ -1,7 +1,9 @@
 /* Sorts alert hashes: with insertion sort if there are few, and otherwise with an LSD radix sort
  * that skips bytes that are equal in all values. For 100,000 hashes this takes 1 to 2 ms, whereas
  * qsort() would block the thread for 8 ms. */
-#include "notify/pipeline/notifier_int.h"
+#include "notify/pipeline/hashes.h"
+
+#include <string.h>
 
 #include "base/mem.h"
 
@@ -60,6 +62,15 @@ void notify_sort_hashes(struct arena *scratch, uint64_t *v, size_t n)
 
     if (from != v)
         memcpy(v, from, n * sizeof *v);
+}
+
+struct nflog_hashes notify_sorted_hashes(struct arena *arena, struct nflog_hashes hashes)
+{
+    uint64_t *copy = arena_alloc_array(arena, hashes.n, sizeof *copy);
+    if (hashes.n > 0)
+        memcpy(copy, hashes.v, hashes.n * sizeof *copy);
+    notify_sort_hashes(arena, copy, hashes.n);
+    return (struct nflog_hashes){ copy, hashes.n };
 }
 
 bool notify_has_hash(const uint64_t *sorted, size_t n, uint64_t hash)

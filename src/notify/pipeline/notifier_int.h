@@ -6,7 +6,9 @@
 
 #include "base/heap.h"
 #include "base/map.h"
-#include "notify/pipeline/open_alerts.h"
+#include "base/minmax.h"
+#include "notify/pipeline/decision.h"
+#include "notify/pipeline/hashes.h"
 #include "notify/pipeline/pipeline.h"
 
 #include <sys/queue.h>
@@ -26,13 +28,6 @@ struct work {
 struct work_queue {
     struct work *first, *last;
     size_t count;
-};
-
-/* Hashes of the alerts to notify. The log_ lists are in flush order, for the log entry. The
- * other lists are sorted, for deduplication. */
-struct hash_lists {
-    uint64_t *log_firing, *log_resolved, *firing, *resolved;
-    size_t firing_count, resolved_count;
 };
 
 /* The peer wait counts at most this many positions. An untrusted peer could otherwise announce
@@ -146,9 +141,6 @@ struct integration_load {
     struct integration_health health;
 };
 
-/* The resolved alerts that a delivery logs without sending them, in ascending order of extent. */
-enum dropped_resolutions { DROPS_NONE, DROPS_COPIES, DROPS_ALL };
-
 /*    WAITING --> DEDUPLICATING --> READY --> SENDING --> RECORDING --> SUCCEEDED
  *       ^                                       |
  *       '--------- the attempt has failed ------'
@@ -187,25 +179,20 @@ struct delivery {
 
     /* Deduplication has not run yet, or a peer's entry has arrived since it ran. */
     bool needs_dedup;
-    bool needs_refresh;   /* The alert states are stale and must be read again. */
-    size_t unmuted_count; /* flush->unmuted_count when the hashes were computed. */
+    bool needs_refresh; /* The alert states are stale and must be read again. */
     mono_ms silences_checked_at;
     bool counted;                  /* Counted in alertmanager_notifications_total. */
     enum send_reason error_reason; /* Category of last_error. */
     struct buf last_error;         /* Last error before the deadline; empty if none. */
     uint32_t repeated_errors;      /* The failures that had the error of the one before. */
-    enum notify_reason notify_reason;
-    bool is_additional; /* See struct notify_decision. */
-    const struct hash_lists *hashes;
+    struct decision decision;      /* The last one. Its states are in the flush's arena. */
     enum dropped_resolutions drops;
 
     /* Timestamp of the log entry that last caused the alert states to be read again. */
     struct wire_time refreshed_for;
 
-    /* The enum alert_state of each alert of the flush as it was last read, and as it is sent. See
-     * notify_state_seen(). They are NULL if the flush's states apply. */
+    /* The enum alert_state of each alert as it was last read, or NULL if the flush's apply. */
     uint8_t *read_states;
-    const uint8_t *states;
     struct wire_time read_at;
     struct notification *notification; /* NULL until deduplication has found something to send. */
     struct wire_time entry_timestamp;  /* Of the log entry for which the notification was built. */
@@ -245,8 +232,7 @@ struct notify_flush {
 
     /* If `select` is set, the alerts that any log entry of the receiver lists as firing or open,
      * in ascending order. */
-    const uint64_t *notified;
-    size_t notified_count;
+    struct nflog_hashes notified;
     wall_ms notified_at; /* See notify_flush_notified_at(). */
     bool follows_failure, is_relieved;
     enum flush_state state;
@@ -271,10 +257,9 @@ struct notify_flush {
     size_t cursor; /* The next alert that the stage processes. */
     struct str_list muted_by;
     bool time_stage_ran;
-    bool page_was_rejected;   /* A notification of new alerts has failed permanently. */
-    bool is_additional;       /* See notify_flush_is_additional(). */
-    struct hash_lists hashes; /* Hashes of the alerts that are not muted. */
-    struct wire_time taken;   /* When the alert states were read. */
+    bool page_was_rejected; /* A notification of new alerts has failed permanently. */
+    bool is_additional;     /* See notify_flush_is_additional(). */
+    struct wire_time taken; /* When the alert states were read. */
     struct delivery *deliveries;
     size_t deliveries_count, deliveries_open;
     struct buf errors; /* Errors of the deliveries, one per line. */
@@ -341,6 +326,14 @@ struct stage_call {
     struct notify_out *out;
 };
 
+/* Copying or comparing this many items costs as much of the budget as matching one alert. */
+constexpr size_t CHEAP_ITEMS_PER_ALERT = 4;
+
+static inline void notify_spend(struct stage_call *call, size_t n)
+{
+    *call->budget -= min_size(n, *call->budget);
+}
+
 /* The stages that run once per flush, in their order. NULL ends the list. */
 typedef enum stage_result flush_stage_fn(struct stage_call *call, struct notify_flush *flush);
 extern flush_stage_fn *const notify_flush_stages[];
@@ -356,36 +349,16 @@ extern const struct delivery_stage notify_delivery_stages[DELIVERY_STATES];
 const struct nflog_value *notify_data_copy(struct arena *arena, const struct nflog_value *data,
                                            size_t n);
 
-/* Returns the state in which the delivery sends alert i of its flush, or ALERT_STALE if it
- * leaves the alert out. */
-enum alert_state notify_state_seen(const struct delivery *delivery, size_t i);
-
 /* Sets alert->end from the slot of an alert that is resolved at `now`. */
 void notify_read_end(const struct notifier *notifier, struct notify_alert *alert);
 
 /* Marks the flush as additional if no alert fires, and all its remaining deliveries are. */
 void notify_check_additional(struct notify_flush *flush);
 
-static inline struct message_alerts notify_message_alerts(const struct delivery *delivery)
-{
-    const struct hash_lists *hashes = delivery->hashes;
-    return (struct message_alerts){ { hashes->firing, hashes->firing_count },
-                                    { hashes->resolved, hashes->resolved_count } };
-}
-
 /* Leaves resolved alerts out of the next attempt, if they may be why the receiver has rejected a
  * notification. Returns false if that would change nothing. */
 bool notify_drop_resolutions(struct stage_call *call, struct delivery *delivery,
                              const struct notify_result *result);
-
-/* Returns true if the log entry already covers everything that the attempt in flight sends. */
-bool notify_is_superseded(struct stage_call *call, struct delivery *delivery);
-
-struct event_alert;
-
-/* Describes the alerts of a delivery for the event recorder, and returns their number. `out` must
- * have room for all alerts of the flush, and borrows from them. */
-size_t notify_list_event_alerts(const struct delivery *delivery, struct event_alert *out);
 
 /* Appends a notice about the flush to out. delivery may be NULL. The strings are copied. */
 void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
@@ -398,13 +371,6 @@ void notify_list_alerts(struct notify_notice *notice, struct arena *arena,
 
 /* Returns the randomized delay before a retry that follows `backoffs` earlier ones. */
 int64_t notify_backoff_ms(struct notifier *notifier, uint32_t backoffs);
-
-/* Sorts v in ascending order in linear time, keeping duplicates. Allocates up to n words in
- * scratch. */
-void notify_sort_hashes(struct arena *scratch, uint64_t *v, size_t n);
-
-/* Returns true if hash is one of n hashes in ascending order. */
-bool notify_has_hash(const uint64_t *sorted, size_t n, uint64_t hash);
 
 /* Returns the timestamp of the log entry for key, or WIRE_TIME_ZERO if there is none. */
 static inline struct wire_time notify_entry_time(const struct notifier *notifier, struct str key)
@@ -430,7 +396,45 @@ void notify_wake_deliveries(struct notifier *notifier, uint64_t key_hash);
 /* Queues every unfinished flush and delivery that has no attempt in flight. */
 void notify_wake_all(struct notifier *notifier);
 
-/* ---- Log entries (amendments.c) ---- */
+/* Runs the stages of a delivery until one waits or ends it. */
+void notify_delivery_step(struct stage_call *call, struct delivery *delivery);
+
+/* Finishes a delivery. This may free its flush, and the delivery with it. */
+void notify_delivery_finish(struct stage_call *call, struct delivery *delivery,
+                            enum delivery_state outcome);
+
+/* Fails a delivery because its flush has timed out or was abandoned. */
+void notify_delivery_cancel(struct stage_call *call, struct delivery *delivery);
+
+/* Appends a line to the flush's errors. */
+PRINTF_LIKE(2, 3) void notify_flush_error(struct notify_flush *flush, const char *fmt, ...);
+
+/* ---- Muting (muting.c) ---- */
+
+/* Sets flush->notified from the log entries of all integrations. */
+void notify_read_notified(struct stage_call *call, struct notify_flush *flush);
+bool notify_is_selected(const struct notify_flush *flush, const struct alert_slot *slot);
+
+/* Mutes the alerts that have been silenced since the flush began, or are no longer selected. */
+void notify_apply_new_muting(struct stage_call *call, struct delivery *delivery);
+
+/* Returns true if an alert passes the muting stages now. It does not if that cannot be decided at
+ * once, because of costly matching or during a reload. */
+bool notify_passes_muting(struct stage_call *call, struct notify_flush *flush,
+                          struct alert_slot *slot);
+
+/* ---- Decisions and log entries (dedup.c) ---- */
+
+/* Describes a delivery and its current log entry. The result is in the scratch arena. */
+struct decision_input notify_delivery_input(struct stage_call *call,
+                                            const struct delivery *delivery, nflog_reader *read);
+
+/* Refreshes the alerts of a delivery where necessary, and sets delivery->decision. Returns its
+ * input. */
+struct decision_input notify_decide(struct stage_call *call, struct delivery *delivery);
+
+/* Returns true if the log entry already covers everything that the attempt in flight sends. */
+bool notify_is_superseded(struct stage_call *call, struct delivery *delivery);
 
 /* Reads the entry of an integration, with sorted lists in the scratch arena. If there is none, it
  * returns false and sets *entry to an empty one. It overwrites notifier.text. */
@@ -445,15 +449,7 @@ void notify_publish_record(struct stage_call *call);
  * extend it. That is four flush timeouts, but no more than the normal two repeat intervals. */
 int64_t notify_entry_min_life_ms(const struct notify_flush *flush);
 
-/* Stores and publishes an entry, if it has changed or needs an extension. */
-struct amendment {
-    bool changes, extends;
-};
-void notify_amend_entry(struct stage_call *call, const struct notify_flush *flush,
-                        const struct nflog_entry *entry, struct amendment amendment);
-
-/* Records an attempt that has failed or stalled. Its pages may have arrived unless it was refused,
- * and any firing after its resolutions is a new incident. */
+/* Records an attempt that has failed or stalled. See decision_after_failure(). */
 void notify_note_unconfirmed(struct stage_call *call, const struct delivery *delivery,
                              bool is_refused);
 

@@ -1,7 +1,9 @@
-/* Reads and changes the standing of alerts in a log entry, and decides whether to notify. */
+/* Reads and changes the standing of alerts in a log entry. */
 #include "notify/pipeline/open_alerts.h"
 
-#include "notify/pipeline/notifier_int.h"
+#include "notify/pipeline/hashes.h"
+
+static constexpr size_t ABSENT_MAX = 1000;
 
 static bool has(struct nflog_hashes list, uint64_t alert)
 {
@@ -13,21 +15,56 @@ static struct nflog_hashes listed_firing(const struct nflog_entry *entry)
     return (struct nflog_hashes){ entry->firing, entry->firing_count };
 }
 
+void open_alerts_sort(struct arena *arena, struct nflog_entry *entry)
+{
+    const struct nflog_hashes resolved = { entry->resolved, entry->resolved_count };
+    entry->firing = notify_sorted_hashes(arena, listed_firing(entry)).v;
+    entry->resolved = notify_sorted_hashes(arena, resolved).v;
+    entry->unresolved = notify_sorted_hashes(arena, entry->unresolved);
+    entry->attempted = notify_sorted_hashes(arena, entry->attempted);
+    entry->ended = notify_sorted_hashes(arena, entry->ended);
+}
+
+bool open_alerts_was_listed(const struct nflog_entry *entry, uint64_t alert)
+{
+    return has(listed_firing(entry), alert);
+}
+
+bool open_alerts_was_resolved(const struct nflog_entry *entry, uint64_t alert)
+{
+    return notify_has_hash(entry->resolved, entry->resolved_count, alert);
+}
+
 enum standing open_alerts_standing(const struct nflog_entry *entry, uint64_t alert)
 {
-    if (has(listed_firing(entry), alert) && !has(entry->ended, alert))
+    if (open_alerts_was_listed(entry, alert) && !has(entry->ended, alert))
         return STANDING_CURRENT;
     if (has(entry->attempted, alert))
         return STANDING_ATTEMPTED;
 
     /* Alertmanager copies the unresolved alerts to its own entry, also when it resolves them. */
-    const bool is_paged = has(entry->unresolved, alert) &&
-                          !notify_has_hash(entry->resolved, entry->resolved_count, alert);
+    const bool is_paged = has(entry->unresolved, alert) && !open_alerts_was_resolved(entry, alert);
     return is_paged ? STANDING_PAGED : STANDING_CLOSED;
 }
 
-struct nflog_hashes open_alerts_select(struct arena *arena, const struct nflog_entry *entry,
-                                       struct nflog_hashes alerts, unsigned standings)
+size_t open_alerts_count_listed(const struct nflog_entry *entry)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < entry->firing_count; i++)
+        if (!has(entry->ended, entry->firing[i]) ||
+            open_alerts_standing(entry, entry->firing[i]) == STANDING_PAGED)
+            count++;
+    return count;
+}
+
+bool open_alerts_has_unlisted(const struct nflog_entry *entry)
+{
+    return entry->unresolved.n > 0 || entry->attempted.n > 0;
+}
+
+/* Returns those of the alerts that have one of the standings. */
+static struct nflog_hashes with_standing(struct arena *arena, const struct nflog_entry *entry,
+                                         struct nflog_hashes alerts, unsigned standings)
 {
     uint64_t *v = arena_alloc_array(arena, alerts.n, sizeof *v);
     size_t n = 0;
@@ -55,14 +92,25 @@ static struct nflog_hashes with_members(struct arena *arena, struct nflog_hashes
     return (struct nflog_hashes){ v, n };
 }
 
+struct nflog_hashes open_alerts_add_known(struct arena *arena, const struct nflog_entry *entry,
+                                          struct nflog_hashes alerts)
+{
+    const struct nflog_hashes lists[] = { listed_firing(entry), entry->unresolved,
+                                          entry->attempted };
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++)
+        if (lists[i].n > 0)
+            alerts = with_members(arena, alerts, lists[i], /*is_member=*/true);
+    return alerts;
+}
+
 bool open_alerts_move(struct arena *arena, struct nflog_entry *entry, struct nflog_hashes alerts,
                       unsigned from, enum standing to)
 {
     ASSERT(to != STANDING_CURRENT && !(from & to));
-    const struct nflog_hashes moved = open_alerts_select(arena, entry, alerts, from);
+    const struct nflog_hashes moved = with_standing(arena, entry, alerts, from);
     if (moved.n == 0)
         return false;
-    const struct nflog_hashes ended = open_alerts_select(arena, entry, moved, STANDING_CURRENT);
+    const struct nflog_hashes ended = with_standing(arena, entry, moved, STANDING_CURRENT);
     entry->ended = with_members(arena, entry->ended, ended, /*is_member=*/true);
     entry->unresolved = with_members(arena, entry->unresolved, moved, to == STANDING_PAGED);
     entry->attempted = with_members(arena, entry->attempted, moved, to == STANDING_ATTEMPTED);
@@ -86,65 +134,24 @@ void open_alerts_carry_over(struct arena *arena, const struct nflog_entry *previ
     const bool is_unordered = nflog_entry_is_unordered(next);
     if (!is_unordered)
         paged = unnamed(arena, paged, sent);
-    paged = open_alerts_select(arena, previous, paged, STANDING_PAGED | STANDING_CURRENT);
+    paged = with_standing(arena, previous, paged, STANDING_PAGED | STANDING_CURRENT);
     next->unresolved = is_unordered ? with_members(arena, paged, sent.firing, true) : paged;
     next->attempted = unnamed(arena, previous->attempted, sent);
 }
 
-static bool any_has(const struct nflog_entry *entry, struct nflog_hashes alerts, unsigned standings)
+bool open_alerts_are_many(const struct nflog_entry *next)
 {
-    for (size_t i = 0; i < alerts.n; i++)
-        if (open_alerts_standing(entry, alerts.v[i]) & standings)
-            return true;
-    return false;
+    return next->unresolved.n > ABSENT_MAX || next->attempted.n > ABSENT_MAX;
 }
 
-/* Returns true if the last notification lists an open alert that is not about to be paged again. */
-static bool continues_group(const struct nflog_entry *entry, struct nflog_hashes firing)
+void open_alerts_drop_absent(struct arena *arena, struct nflog_entry *next,
+                             struct nflog_hashes present, struct nflog_hashes sent)
 {
-    for (size_t i = 0; i < entry->firing_count; i++) {
-        const enum standing standing = open_alerts_standing(entry, entry->firing[i]);
-        if (standing == STANDING_CURRENT ||
-            (standing == STANDING_PAGED && !has(firing, entry->firing[i])))
-            return true;
+    struct nflog_hashes *lists[] = { &next->unresolved, &next->attempted };
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
+        const struct nflog_hashes absent =
+            unnamed(arena, *lists[i], (struct message_alerts){ sent, present });
+        if (absent.n > ABSENT_MAX)
+            *lists[i] = with_members(arena, *lists[i], absent, /*is_member=*/false);
     }
-    return false;
-}
-
-static enum notify_reason decide_firing(const struct notify_dedup_input *input, bool has_resolution)
-{
-    const struct nflog_entry *entry = input->entry;
-    if (any_has(entry, input->alerts.firing, ~(unsigned)STANDING_CURRENT))
-        return continues_group(entry, input->alerts.firing) ? NOTIFY_REASON_NEW_ALERTS
-                                                            : NOTIFY_REASON_FIRST;
-    if (input->send_resolved && has_resolution)
-        return NOTIFY_REASON_SOME_RESOLVED;
-    const struct wire_time repeat_from = wire_time_add_ms(input->now, -input->repeat_interval_ms);
-    return wire_time_cmp(input->notified_at, repeat_from) < 0 ? NOTIFY_REASON_REPEAT
-                                                              : NOTIFY_REASON_NONE;
-}
-
-struct notify_decision notify_decide(const struct notify_dedup_input *input)
-{
-    const struct nflog_entry *entry = input->entry;
-    const struct nflog_hashes resolved = input->alerts.resolved;
-    bool are_logged = true;
-    for (size_t i = 0; are_logged && i < resolved.n; i++)
-        are_logged = notify_has_hash(entry->resolved, entry->resolved_count, resolved.v[i]);
-
-    const bool is_unlisted = any_has(entry, resolved, STANDING_ATTEMPTED | STANDING_PAGED);
-    if (input->alerts.firing.n > 0)
-        return (struct notify_decision){ .reason =
-                                             decide_firing(input, is_unlisted || !are_logged) };
-
-    /* The group has resolved. If an entry from after the flush has these resolutions, its firing
-     * alerts are newer than the flush. */
-    if (!input->are_all_muted && entry->firing_count > 0 && !(input->entry_is_later && are_logged))
-        return (struct notify_decision){ .reason = NOTIFY_REASON_ALL_RESOLVED };
-
-    /* An owed resolution can wait for a flush that knows those newer alerts. */
-    if (any_has(entry, resolved, STANDINGS_OPEN) && input->send_resolved && !input->entry_is_later)
-        return (struct notify_decision){ .reason = NOTIFY_REASON_ALL_RESOLVED,
-                                         .is_additional = true };
-    return (struct notify_decision){ .reason = NOTIFY_REASON_NONE };
 }

@@ -1,16 +1,14 @@
-/* What an integration knows of each alert according to its log entry, and what it must be sent
- * (rule 10 of docs/developers/internals/alert-status.md).
+/* What an integration knows of each alert according to its log entry.
  *
  * An alert is open from its page to its resolution. Alertmanager's lists of firing and resolved
  * alerts always describe the last notification, so that its replicas and earlier versions decide as
- * they would. The other lists of the entry hold the difference.
+ * they would. The other lists of the entry hold the difference, and only this file reads them.
  *
  * The functions are pure. They need sorted lists, and return sorted ones in the arena. */
 #ifndef TOCSIN_NOTIFY_PIPELINE_OPEN_ALERTS_H
 #define TOCSIN_NOTIFY_PIPELINE_OPEN_ALERTS_H
 
 #include "nflog/nflog.h"
-#include "notify/notification.h"
 
 /* The values are bits, so that they can form sets. */
 enum standing {
@@ -21,6 +19,9 @@ enum standing {
 };
 constexpr unsigned STANDINGS_OPEN = STANDING_ATTEMPTED | STANDING_PAGED | STANDING_CURRENT;
 
+/* Replaces the lists of an entry from the log with sorted copies. */
+void open_alerts_sort(struct arena *arena, struct nflog_entry *entry);
+
 enum standing open_alerts_standing(const struct nflog_entry *entry, uint64_t alert);
 
 static inline bool open_alerts_has(const struct nflog_entry *entry, uint64_t alert)
@@ -28,9 +29,19 @@ static inline bool open_alerts_has(const struct nflog_entry *entry, uint64_t ale
     return open_alerts_standing(entry, alert) != STANDING_CLOSED;
 }
 
-/* Returns those of the alerts that have one of the standings. */
-struct nflog_hashes open_alerts_select(struct arena *arena, const struct nflog_entry *entry,
-                                       struct nflog_hashes alerts, unsigned standings);
+/* Return true if the last notification has the alert as firing, and as resolved. */
+bool open_alerts_was_listed(const struct nflog_entry *entry, uint64_t alert);
+bool open_alerts_was_resolved(const struct nflog_entry *entry, uint64_t alert);
+
+/* Returns how many firing alerts of the last notification were confirmed and are still open. */
+size_t open_alerts_count_listed(const struct nflog_entry *entry);
+
+/* Returns true if the entry has open alerts beside those of its notification. */
+bool open_alerts_has_unlisted(const struct nflog_entry *entry);
+
+/* Returns `alerts` together with those that the entry has as open or as firing. */
+struct nflog_hashes open_alerts_add_known(struct arena *arena, const struct nflog_entry *entry,
+                                          struct nflog_hashes alerts);
 
 /* Gives the standing `to` to the alerts that have one of the standings `from`. Only a notification
  * leads to STANDING_CURRENT. Returns true if the entry has changed. */
@@ -47,24 +58,11 @@ struct message_alerts {
 void open_alerts_carry_over(struct arena *arena, const struct nflog_entry *previous,
                             struct message_alerts sent, struct nflog_entry *next);
 
-struct notify_dedup_input {
-    struct message_alerts alerts;
-    bool are_all_muted; /* Alertmanager would have nothing to compare. */
-    bool send_resolved;
-
-    const struct nflog_entry *entry; /* Its lists are empty if the log has none. */
-    struct wire_time notified_at;
-    bool entry_is_later;  /* It is newer than the flush, so its writer may know of newer alerts. */
-    struct wire_time now; /* The scheduled time of the flush. */
-    int64_t repeat_interval_ms;
-};
-
-struct notify_decision {
-    enum notify_reason reason; /* NOTIFY_REASON_NONE if no notification is needed. */
-    bool is_additional;        /* It has only resolutions that Alertmanager would not send. */
-};
-
-/* Compares the alerts of a delivery with its log entry. */
-struct notify_decision notify_decide(const struct notify_dedup_input *input);
+/* A group that never ends would collect open alerts that have left it. If the first function returns
+ * true for the entry `next`, the second forgets those that are neither present nor sent. A few
+ * stay, because they may only be missing on this replica. */
+bool open_alerts_are_many(const struct nflog_entry *next);
+void open_alerts_drop_absent(struct arena *arena, struct nflog_entry *next,
+                             struct nflog_hashes present, struct nflog_hashes sent);
 
 #endif

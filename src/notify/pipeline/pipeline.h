@@ -1,12 +1,12 @@
 /* The notification pipeline takes a group's alerts from the expiry of its timer to the entry in the
  * notification log. It corresponds to Alertmanager's notify package.
  *
- * A flush runs through a table of stages. The stages up to "hash" run once per flush. The others
+ * A flush runs through a table of stages. The stages up to "silence" run once per flush. The others
  * run concurrently for each integration of the receiver; each such run is a delivery. A stage
  * passes, ends the work because nothing is left to send, or waits for a timer, a peer or a result.
  *
- *   settle -> select -> inhibit -> time -> silence -> hash -> [ wait -> dedup -> send -> record ]
- *                                                                 ^________________| retry
+ *   settle -> select -> inhibit -> time -> silence -> [ wait -> dedup -> send -> record ]
+ *                                                         ^________________| retry
  *
  * Replicas take turns in making attempts (docs/developers/formats/sender-order.md).
  * Deduplication is repeated before every attempt.
@@ -253,7 +253,7 @@ struct notify_failed_attempt {
     struct str group_key, error;
     struct nflog_receiver receiver;
     const struct notify_alert *alerts; /* Those of the flush. */
-    const uint8_t *states; /* The enum alert_state in which each was sent, or NULL for its own. */
+    const uint8_t *states;             /* The enum alert_state in which each was sent. */
     size_t alerts_count;
     int64_t flush_timeout_ms;
     wall_ms started_at;

@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "notify/pipeline/open_alerts.h"
+#include "notify/pipeline/decision.h"
 
 enum { ALERT_A = 1, ALERT_B = 2, LIST_MAX = 4, REPEAT_INTERVAL_S = 3600 };
 
@@ -29,20 +29,34 @@ static size_t list_length(const uint64_t *hashes)
 static enum notify_reason decide(struct group_state group)
 {
     const struct wire_time now = { .s = 1767225600 };
-    const struct nflog_entry entry = { .firing = group.logged_firing,
+    const struct nflog_entry entry = { .timestamp =
+                                           wire_time_add_ms(now, -group.entry_age_s * 1000),
+                                       .firing = group.logged_firing,
                                        .firing_count = list_length(group.logged_firing),
                                        .resolved = group.logged_resolved,
                                        .resolved_count = list_length(group.logged_resolved) };
-    const struct notify_dedup_input input = {
-        .alerts = { { group.firing, list_length(group.firing) },
-                    { group.resolved, list_length(group.resolved) } },
-        .entry = &entry,
-        .notified_at = wire_time_add_ms(now, -group.entry_age_s * 1000),
-        .send_resolved = !group.without_send_resolved,
-        .now = now,
-        .repeat_interval_ms = REPEAT_INTERVAL_S * 1000,
-    };
-    return notify_decide(&input).reason;
+    struct decision_alert alerts[2 * LIST_MAX];
+    size_t n = 0;
+    for (const uint64_t *hash = group.firing; *hash; hash++)
+        alerts[n++] = (struct decision_alert){
+            .hash = *hash, .state = ALERT_FIRING, .may_page = true, .wants_repeats = true
+        };
+    for (const uint64_t *hash = group.resolved; *hash; hash++)
+        alerts[n++] = (struct decision_alert){ .hash = *hash, .state = ALERT_RESOLVED };
+
+    const struct decision_input input = { .entry = entry,
+                                          .alerts = alerts,
+                                          .alerts_count = n,
+                                          .send_resolved = !group.without_send_resolved,
+                                          .repeat_interval_ms = REPEAT_INTERVAL_S * 1000,
+                                          .tick = now,
+                                          .taken = now,
+                                          .now = now };
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const enum notify_reason reason = decision_make(&arena, &input).reason;
+    arena_deinit(&arena);
+    return reason;
 }
 #define EXPECT_DECISION(reason, ...)                                                               \
     assert_int_equal(decide((struct group_state){ __VA_ARGS__ }), reason)

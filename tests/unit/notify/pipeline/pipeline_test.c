@@ -1303,18 +1303,18 @@ static void flush_delayed_by_a_hold_counts_that_time_as_peer_wait(void **state)
     }
 }
 
-/* The flush has passed the silence stage when sending is put on hold to catch up with the peers.
+/* The flush has checked the silences of B when sending is put on hold to catch up with the peers.
  * The silence for B that arrives then must still apply. */
 static void flush_held_midway_checks_silences_again(void **state)
 {
     (void)state;
-    enum { BUDGET_FOR_ALL_BUT_LAST_HASH = 8 }; /* Three stages visit each of three alerts. */
+    enum { BUDGET_FOR_ALL_BUT_LAST_CHECK = 5 }; /* Two stages visit each of three alerts. */
     struct alert_slot *a = fire("A");
     struct alert_slot *b = fire("B");
     struct alert_slot *c = fire("C");
     silence("A");
     QUEUE_FLUSH(a, b, c);
-    run_step_with_budget(BUDGET_FOR_ALL_BUT_LAST_HASH);
+    run_step_with_budget(BUDGET_FOR_ALL_BUT_LAST_CHECK);
     assert_int_equal(fixture.attempts_count, 0);
 
     hold_pipeline();
@@ -2243,7 +2243,7 @@ static void step_runs_no_more_deliveries_than_budget(void **state)
     }
 }
 
-/* Runs a flush and checks its number of steps. Three stages (inhibition, silences and hashing) each
+/* Runs a flush and checks its number of steps. Two stages (inhibition and silences) each
  * visit every alert. The rest of the work takes one to three more steps. */
 static void flush_in_expected_steps(struct alert_slot **alerts, size_t count)
 {
@@ -2254,7 +2254,7 @@ static void flush_in_expected_steps(struct alert_slot **alerts, size_t count)
         steps++;
     }
 
-    const size_t full_steps = 3 * count / STEP_BUDGET;
+    const size_t full_steps = 2 * count / STEP_BUDGET;
     assert_in_range(steps, full_steps + 1, full_steps + 3);
 }
 
