@@ -92,11 +92,12 @@ static void report_wal_positions(struct remote_sender *sender)
 static void on_tick(void *arg)
 {
     struct remote_sender *sender = arg;
-    sender->in.events = (double)atomic_exchange(&sender->committed_items, 0);
+    const uint64_t committed_items = atomic_exchange(&sender->committed_items, 0);
+    sender->in.events = (double)committed_items;
     moving_rate_update(&sender->in);
     wal_history_add(&sender->history, sender->options.log_end_now(sender->options.arg));
     for (size_t i = 0; i < sender->queues_count; i++)
-        queue_manager_tick(sender->queues[i]);
+        queue_manager_tick(sender->queues[i], committed_items);
     report_wal_positions(sender);
 }
 
@@ -428,10 +429,12 @@ void remote_sender_apply(struct remote_sender *sender, const struct remote_write
     atomic_store(&sender->active, n > 0);
     report_wal_positions(sender);
 
-    if (n == 0)
+    if (n == 0) {
         loop_timer_stop(sender->options.loop, &sender->tick);
-    else if (!timer_is_armed(&sender->tick.entry))
+    } else if (!timer_is_armed(&sender->tick.entry)) {
+        wal_history_add(&sender->history, sender->options.log_end(sender->options.arg));
         loop_timer_every(sender->options.loop, &sender->tick, SHARDING_INTERVAL_MS);
+    }
 }
 
 /* ---- lifecycle ---- */

@@ -15,8 +15,8 @@
  * - FE6: A request is given up only if it fails both before and after several probes with other
  *   samples have succeeded (probe_io.c). After status 500, that applies only to the backlog from
  *   before a restart or a new URL, which never shares a batch with later samples.
- * - FE7: While an endpoint limits the rate, no sample waits for more than ten minutes, unless
- *   retry_on_http_429 is true. The oldest are skipped instead (rate_limit_int.h).
+ * - FE7: While an endpoint's rate limit is below the load, the oldest samples are skipped, unless
+ *   retry_on_http_429 is true (rate_limit_int.h).
  *
  * Each shard buffers about queue_config.capacity items in addition to the request in flight. */
 #ifndef TOCSIN_REMOTE_SEND_QUEUE_MANAGER_INT_H
@@ -182,6 +182,8 @@ struct queue_manager {
     /* The end of the samples that were waiting at a restart or a change of the URL (FE6). */
     struct tail_position inherited_end;
     struct rate_limit rate_limit;
+    int64_t unread_items;  /* Those committed minus those read, since the queue manager started. */
+    size_t accepted_count; /* The requests that were accepted since the last tick. */
     struct queue_probing probing;
     struct queue_resharding resharding;
     struct queue_metadata metadata;
@@ -212,9 +214,9 @@ void queue_manager_free(struct queue_manager *manager);
 /* Reads new WAL records and sends the batches that are due. */
 void queue_manager_pump(struct queue_manager *manager);
 
-/* Updates the rates, decides on resharding and saves progress. Call it every
- * SHARDING_INTERVAL_MS. */
-void queue_manager_tick(struct queue_manager *manager);
+/* Updates the rates, decides on resharding and saves progress. Call it every SHARDING_INTERVAL_MS,
+ * with the number of items that were committed in that time. */
+void queue_manager_tick(struct queue_manager *manager, uint64_t committed_items);
 
 /* Sends batches from now on without waiting for them to fill. */
 void queue_manager_flush(struct queue_manager *manager);

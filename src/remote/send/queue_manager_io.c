@@ -345,6 +345,7 @@ static void read_records(struct queue_manager *manager)
         size_t from = manager->reader.item;
         manager->reader.blocked = !enqueue_record(manager);
         items += manager->reader.item - from;
+        manager->unread_items -= (int64_t)(manager->reader.item - from);
         if (manager->reader.blocked) {
             if (!manager->reader.at_horizon)
                 counter_add(manager->stats.counters[QUEUE_STAT_ENQUEUE_RETRIES], 1);
@@ -389,6 +390,26 @@ static void read_more(void *arg)
     queue_manager_pump(arg);
 }
 
+/* Skips the oldest samples if the endpoint would otherwise get no fresh ones (FE7). */
+static void check_rate_limit(struct queue_manager *manager)
+{
+    struct rate_limit_tick tick = { .backlog = manager->unread_items,
+                                    .accepted = manager->accepted_count };
+    manager->accepted_count = 0;
+    for (size_t i = 0; i < OUT_KINDS; i++)
+        tick.backlog += (int64_t)manager->pending[i];
+    for (size_t i = 0; i < manager->shards_count; i++) {
+        const struct shard *shard = manager->shards[i];
+        tick.open += shard->post.in_flight;
+        tick.refused += shard->post.failing && shard->is_rate_limited;
+    }
+
+    if (rate_limit_update(&manager->rate_limit, &manager->sender->history,
+                          shards_oldest(manager).record, tick))
+        log_error("Skipping the oldest samples, because the remote write endpoint limits the rate",
+                  LOG_STR("remote_name", manager->name), LOG_STR("url", manager->url));
+}
+
 /* ---- resharding ---- */
 
 /* Limits a shard count to what progress_read() accepts. */
@@ -397,7 +418,7 @@ static size_t shards_allowed(int64_t configured)
     return configured < PROGRESS_SHARDS_MAX ? (size_t)configured : PROGRESS_SHARDS_MAX;
 }
 
-void queue_manager_tick(struct queue_manager *manager)
+void queue_manager_tick(struct queue_manager *manager, uint64_t committed_items)
 {
     const struct remote_queue_config *queue = &manager->config->queue;
     struct remote_sender *sender = manager->sender;
@@ -444,11 +465,8 @@ void queue_manager_tick(struct queue_manager *manager)
         manager->shards_next = n;
     }
 
-    if (rate_limit_update(&manager->rate_limit, &sender->history, shards_oldest(manager).record,
-                          now))
-        log_error("Skipping the oldest samples, because the remote write endpoint limits the rate",
-                  LOG_STR("remote_name", manager->name), LOG_STR("url", manager->url));
-
+    manager->unread_items += (int64_t)committed_items;
+    check_rate_limit(manager);
     probes_tick(manager);
     queue_manager_update_progress(manager);
     queue_manager_pump(manager);

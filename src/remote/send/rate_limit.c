@@ -1,69 +1,65 @@
 /* Bounds the wait of fresh samples under a rate limit (see rate_limit_int.h). */
 #include "remote/send/rate_limit_int.h"
 
-#include "base/minmax.h"
 #include "remote/send/sharding_int.h"
 
-enum {
-    MINUTE_MS = 60 * 1000,
+#include <string.h>
 
-    /* The first allowed wait leaves time for a tick and a retry within the ten minutes. */
-    WAIT_MS_MAX = 9 * MINUTE_MS + MINUTE_MS / 2,
-    WAIT_MS_MIN = 2 * MINUTE_MS,
-    WAIT_STEP_MS = 2 * MINUTE_MS,
+static_assert(RATE_LIMIT_TICKS * SHARDING_INTERVAL_MS == 2 * 60 * 1000);
 
-    /* A skip leaves a wait that is this much shorter than the allowed one. */
-    HEADROOM_MS = MINUTE_MS,
-    CAUGHT_UP_MS = MINUTE_MS / 2,
-
-    /* A run ends if no 429 response follows a retry for this long. */
-    RUN_GAP_MS = MINUTE_MS,
-};
-static_assert(WAIT_MS_MAX / SHARDING_INTERVAL_MS < WAL_HISTORY_TICKS);
+/* A skip keeps the samples of this many ticks. */
+static constexpr size_t kept_ticks = 3;
 
 void wal_history_add(struct wal_history *history, struct tail_position end)
 {
-    history->ends[history->ticks++ % WAL_HISTORY_TICKS] = end;
+    memmove(history->ends + 1, history->ends, RATE_LIMIT_TICKS * sizeof *history->ends);
+    history->ends[0] = end;
 }
 
-/* Returns the end of the WAL at an earlier time, or its beginning if that is not known. */
-static struct tail_position end_before(const struct wal_history *history, int64_t ago_ms)
+bool wal_history_is_overdue(const struct wal_history *history, struct tail_position record)
 {
-    const size_t ticks_ago = (size_t)(ago_ms / SHARDING_INTERVAL_MS);
-    if (ticks_ago >= history->ticks)
-        return (struct tail_position){ 0 };
-    return history->ends[(history->ticks - 1 - ticks_ago) % WAL_HISTORY_TICKS];
+    return tail_position_cmp(record, history->ends[RATE_LIMIT_TICKS]) < 0;
 }
 
-void rate_limit_record(struct rate_limit *limit, mono_ms now, int64_t pause_ms)
+/* Adds up the requests of the latest ticks. */
+static struct rate_limit_tick sum_of(const struct rate_limit *limit, size_t ticks)
 {
-    if (!mono_before(now, limit->until)) {
-        limit->since = now;
-        limit->skips = 0;
+    struct rate_limit_tick sum = {};
+    for (size_t i = 0; i < ticks; i++) {
+        sum.open += limit->recent[i].open;
+        sum.refused += limit->recent[i].refused;
+        sum.accepted += limit->recent[i].accepted;
     }
-    limit->until = mono_max(limit->until, mono_add(mono_add(now, pause_ms), RUN_GAP_MS));
-}
-
-static int64_t allowed_wait_ms(const struct rate_limit *limit)
-{
-    return max_i64(WAIT_MS_MAX - (int64_t)limit->skips * WAIT_STEP_MS, WAIT_MS_MIN);
+    return sum;
 }
 
 bool rate_limit_update(struct rate_limit *limit, const struct wal_history *history,
-                       struct tail_position oldest, mono_ms now)
+                       struct tail_position oldest, struct rate_limit_tick tick)
 {
+    memmove(limit->recent + 1, limit->recent, RATE_LIMIT_TICKS * sizeof *limit->recent);
+    limit->recent[0] = tick;
+    const struct rate_limit_tick whole = sum_of(limit, RATE_LIMIT_TICKS);
+    const struct rate_limit_tick half = sum_of(limit, RATE_LIMIT_TICKS / 2);
+
+    limit->quiet_ticks = tick.accepted > 0 ? 0 : limit->quiet_ticks + 1;
+    const bool is_limited = whole.refused > 0 && limit->quiet_ticks < RATE_LIMIT_TICKS;
+    limit->limited_ticks = is_limited ? limit->limited_ticks + 1 : 0;
+    limit->has_skipped &= is_limited;
+
     /* A request that is to be skipped stays in flight until its retry is due. */
-    if (!mono_before(now, limit->until) || rate_limit_skips(limit, oldest))
-        return false;
-    if (tail_position_cmp(oldest, end_before(history, CAUGHT_UP_MS)) >= 0)
-        limit->skips = 0;
-
-    const int64_t allowed_ms = allowed_wait_ms(limit);
-    if (now.ms - limit->since.ms < allowed_ms ||
-        tail_position_cmp(oldest, end_before(history, allowed_ms)) >= 0)
+    if (limit->limited_ticks < RATE_LIMIT_TICKS || rate_limit_skips(limit, oldest))
         return false;
 
-    limit->skips++;
-    limit->skip_before = end_before(history, allowed_wait_ms(limit) - HEADROOM_MS);
+    /* The last minute counts by itself too, because the endpoint may have stopped or recovered. */
+    const bool accepts_some = half.accepted > 0 && whole.accepted > half.accepted;
+    const bool is_shrinking = tick.backlog < limit->recent[RATE_LIMIT_TICKS].backlog ||
+                              tick.backlog < limit->recent[RATE_LIMIT_TICKS / 2].backlog;
+    if (2 * whole.refused <= whole.open || !accepts_some || is_shrinking ||
+        !wal_history_is_overdue(history, oldest))
+        return false;
+
+    limit->skip_before = history->ends[kept_ticks];
+    limit->has_skipped = true;
+    limit->limited_ticks = 0;
     return true;
 }

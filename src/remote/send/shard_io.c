@@ -110,7 +110,7 @@ static bool is_due(const struct shard *shard)
 static bool yields(const struct shard *shard)
 {
     const struct queue_manager *manager = shard->manager;
-    for (size_t i = 0; manager->rate_limit.skips > 0 && i < manager->shards_count; i++) {
+    for (size_t i = 0; manager->rate_limit.has_skipped && i < manager->shards_count; i++) {
         const struct shard *other = manager->shards[i];
         if (other->post.failing && other->is_rate_limited &&
             item_position_cmp(other->sending->first, shard->first->first) < 0)
@@ -358,6 +358,7 @@ static void on_done(void *arg, const struct post_result *result)
     if (result->end != POST_EMPTY)
         count_failures(shard, result);
     probe_end_request(shard, result);
+    manager->accepted_count += result->end == POST_ACCEPTED;
     manager->resharding.sent.events += (double)out_counts_all(&shard->message.sent);
     manager->resharding.busy.events += stopwatch_seconds(shard->watch);
     manager->resharding.sent_at = loop_now(manager->sender->options.loop);
@@ -397,8 +398,6 @@ static void on_retryable_error(void *arg, const struct err *why, int64_t pause_m
     for (size_t i = 0; i < OUT_KINDS; i++)
         counter_add(manager->stats.counters[QUEUE_STAT_RETRIED + i], shard->message.sent.of[i]);
     manager->resharding.not_before = mono_max(manager->resharding.not_before, until);
-    if (shard->is_rate_limited)
-        rate_limit_record(&manager->rate_limit, now, pause_ms);
 
     if (manager->warned_at.ms != 0 &&
         mono_before(now, mono_add(manager->warned_at, WARN_INTERVAL_MS)))

@@ -225,6 +225,13 @@ static int limit_rate(const struct request *request)
     return 204;
 }
 
+/* Admits the allowance only at the start of each minute, and says how long to wait for that. */
+static int limit_per_minute(const struct request *request)
+{
+    w.retry_after = arena_printf(&w.arena, "%d", (int)(60 - w.now / SECOND % 60));
+    return w.now % MINUTE == 0 ? limit_rate(request) : 429;
+}
+
 /* ---- The server ---- */
 
 static bool open_tail(void *, const struct tail_position *from, struct tail **out, struct err *err)
@@ -326,6 +333,7 @@ static void scrape(void)
                          APPEND_OK);
     }
     assert_true(append_commit(appender, &err));
+    remote_sender_committed(w.sender, SERIES, 0, 0, clock_wall_ms());
     w.scraped += SERIES;
 
     const _Atomic bool stop = false;
@@ -455,7 +463,7 @@ static void endpoint_above_its_limit_gets_fresh_samples(void **)
         w.per_second = 0.5;
         for (int minute = 0; minute < 60; minute++) {
             run_with(limit_rate, 0, MINUTE);
-            assert_true(lag() <= (minute < 45 ? 10 : 3) * MINUTE);
+            assert_true(lag() <= 3 * MINUTE);
         }
         assert_true(w.accepted > w.scraped * 45 / 100);
         const uint64_t lost = drain();
@@ -464,29 +472,60 @@ static void endpoint_above_its_limit_gets_fresh_samples(void **)
     }
 }
 
-/* At four times the load, an outage takes a third of its length to catch up. */
-static void backlog_is_skipped_only_after_ten_minutes(void **)
+/* The rules of the endpoint look back five minutes. It accepts three requests for each 429. */
+static void limit_is_found_behind_retry_after_and_after_a_restart(void **)
+{
+    begin(SMALL);
+    w.per_second = 0.5;
+    for (int minute = 0; minute < 30; minute++) {
+        run_with(limit_per_minute, 0, MINUTE);
+        assert_true(lag() < 5 * MINUTE);
+        if (minute == 2) {
+            stop_sender();
+            start_sender();
+        }
+    }
+    end();
+}
+
+/* The load is one sample per second. */
+static void backlog_is_skipped_only_if_it_does_not_shrink(void **)
 {
     static const struct {
         const char *queue;
-        int64_t outage;
+        double per_second;
+        int64_t limited;
         bool skips;
     } cases[] = {
-        { SMALL, 30 * MINUTE, false },
-        { SMALL, 90 * MINUTE, true },
-        { SMALL ", retry_on_http_429: true", 90 * MINUTE, false },
+        { SMALL, 4, 15 * MINUTE, false },
+        { SMALL ", min_shards: 3", 1.5, 15 * MINUTE, false },
+        { SMALL, 0.5, 100 * SECOND, false },
+        { SMALL, 0.5, 3 * MINUTE, true },
+        { SMALL ", retry_on_http_429: true", 0.5, 15 * MINUTE, false },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         begin(cases[i].queue);
-        run_with(refuse_all, 503, cases[i].outage);
-        w.per_second = 4;
-        run_with(limit_rate, 0, 10 * MINUTE);
-        assert_true(!cases[i].skips || lag() <= 10 * MINUTE);
+        run_with(refuse_all, 429, 90 * MINUTE);
+        w.per_second = cases[i].per_second;
+        run_with(limit_rate, 0, cases[i].limited);
+        assert_true(!cases[i].skips || lag() <= 3 * MINUTE);
         const uint64_t lost = drain();
         assert_int_equal(lost, skipped());
         assert_int_equal(lost > 0, cases[i].skips);
         end();
     }
+}
+
+/* The endpoint still accepts a request just after its first refusals. */
+static void endpoint_that_accepts_nothing_costs_no_sample(void **)
+{
+    begin(SMALL);
+    run(MINUTE);
+    run_with(refuse_all, 429, 20 * SECOND);
+    w.allowance = SERIES;
+    run_with(limit_rate, 0, 20 * MINUTE);
+    assert_int_equal(drain(), 0);
+    end();
 }
 
 /* The disk reaches its steady size within two days, and the WAL of a week is far larger. */
@@ -605,7 +644,9 @@ int main(void)
         cmocka_unit_test(retry_waits_for_retry_after),
         cmocka_unit_test(status_202_keeps_version_2),
         cmocka_unit_test(endpoint_above_its_limit_gets_fresh_samples),
-        cmocka_unit_test(backlog_is_skipped_only_after_ten_minutes),
+        cmocka_unit_test(limit_is_found_behind_retry_after_and_after_a_restart),
+        cmocka_unit_test(backlog_is_skipped_only_if_it_does_not_shrink),
+        cmocka_unit_test(endpoint_that_accepts_nothing_costs_no_sample),
         cmocka_unit_test(week_of_status_401_does_not_fill_the_disk),
         cmocka_unit_test(token_is_renewed_after_each_revocation),
         cmocka_unit_test(denied_requests_do_not_block_the_others),
