@@ -121,3 +121,64 @@ void out_batch_reset(struct out_batch *batch)
         buf_deinit(&batch->bytes);
     buf_reset(&batch->bytes);
 }
+
+/* ---- halving ---- */
+
+/* Appends a copy of an item. It leaves series->batch alone, which describes the shard's queue. */
+static void move_item(struct out_batch *to, struct out_item item, const struct buf *bytes)
+{
+    if (to->n == to->capacity)
+        out_batch_grow(to, 1);
+    if (item.kind != OUT_FLOAT) {
+        const uint32_t at = u32_from_size(to->bytes.n);
+        buf_append(&to->bytes, bytes->p + item.u.bytes.at, item.u.bytes.n);
+        item.u.bytes.at = at;
+    }
+    to->v[to->n++] = item;
+    to->samples += item.kind != OUT_EXEMPLAR;
+    to->histograms += item.kind == OUT_HISTOGRAM;
+    to->highest = max_i64(item.t, to->highest);
+    to->lowest = min_i64(item.t, to->lowest);
+    to->repeats = true;
+}
+
+void out_batch_halve(struct out_batch *batch, int64_t oldest)
+{
+    struct out_batch whole = *batch;
+    const struct out_batch empty = {
+        .first = whole.first, .end = whole.end, .highest = INT64_MIN, .lowest = INT64_MAX
+    };
+    struct out_batch *second = MEM_NEW(struct out_batch);
+    *batch = *second = empty;
+    batch->next = second;
+    second->next = whole.next;
+
+    /* Number the series from 1 in their scratch field, and keep the items that a message has. */
+    uint32_t series_count = 0;
+    size_t kept = 0, samples = 0;
+    for (size_t i = 0; i < whole.n; i++) {
+        const struct out_item *item = &whole.v[i];
+        if (item->kind == OUT_EXEMPLAR ? item->series->item == 0 : item->t < oldest)
+            continue;
+        if (item->series->item == 0)
+            item->series->item = ++series_count;
+        samples += item->kind != OUT_EXEMPLAR;
+        whole.v[kept++] = *item;
+    }
+
+    /* An exemplar stays with the sample before it. */
+    size_t seen = 0;
+    for (size_t i = 0; i < kept; i++) {
+        const struct out_item *item = &whole.v[i];
+        seen += item->kind != OUT_EXEMPLAR;
+        const bool is_first =
+            series_count > 1 ? item->series->item <= series_count / 2 : seen <= samples / 2;
+        move_item(is_first ? batch : second, *item, &whole.bytes);
+    }
+    ASSERT(batch->samples > 0 && second->samples > 0);
+
+    for (size_t i = 0; i < kept; i++)
+        whole.v[i].series->item = 0;
+    buf_deinit(&whole.bytes);
+    mem_free(whole.v);
+}

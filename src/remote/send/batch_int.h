@@ -114,6 +114,10 @@ void out_exemplar_write(struct buf *b, const struct exemplar *exemplar);
 void out_batch_hold(const struct out_batch *batch, uint32_t segment);
 void out_batch_reset(struct out_batch *batch);
 
+/* Moves about half of the batch to a new one, which it links after it. A series is divided only if
+ * there is no other. Samples before `oldest` are removed as in a message, and two must remain. */
+void out_batch_halve(struct out_batch *batch, int64_t oldest);
+
 /* ---- messages ---- */
 
 struct out_counts {

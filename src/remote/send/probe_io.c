@@ -9,7 +9,9 @@
  * The request waits while its probes are in flight, and they are sent only directly after a
  * refusal. An endpoint that recovers therefore almost always gets the request first. The probes
  * follow each other without a pause, so that they also meet the failing instances behind a load
- * balancer. Their samples are sent again in their turn, and are not counted in the metrics. */
+ * balancer. Their samples are sent again in their turn, and are not counted in the metrics.
+ *
+ * A denied request that is given up here is still halved, and its halves are tried in its place. */
 #include "remote/send/queue_manager_int.h"
 
 #include "base/log.h"
@@ -175,6 +177,11 @@ enum post_verdict probe_judge_request(struct shard *shard, int status)
     if (is_repeated && is_proven)
         return POST_GIVE_UP;
 
+    /* Halving loses nothing, so it needs no new evidence. */
+    if (refusal == REFUSAL_DENIAL && shared_state(shard)->has_given_up &&
+        halving_is_possible(shard, status))
+        return POST_GIVE_UP;
+
     const bool is_inherited =
         tail_position_cmp(shard->sending->first.record, shard->manager->inherited_end) < 0;
     const bool may_give_up =
@@ -196,6 +203,14 @@ static void log_losses(struct queue_manager *manager)
     probing->log_due_at = mono_add(now_of(manager), LOSS_LOG_INTERVAL_MS);
 }
 
+void probe_count_loss(struct shard *shard, const struct err *refusal)
+{
+    struct queue_manager *manager = shard->manager;
+    manager->probing.unlogged_count += out_counts_all(&shard->message.sent);
+    manager->probing.last_refusal = *refusal;
+    probes_tick(manager);
+}
+
 void probe_end_request(struct shard *shard, const struct post_result *result)
 {
     struct queue_manager *manager = shard->manager;
@@ -203,9 +218,6 @@ void probe_end_request(struct shard *shard, const struct post_result *result)
     if (result->end == POST_GIVEN_UP) {
         shared_state(shard)->has_given_up = true;
         shared_state(shard)->given_up_at = now_of(manager);
-        manager->probing.unlogged_count += out_counts_all(&shard->message.sent);
-        manager->probing.last_refusal = result->err;
-        probes_tick(manager);
     }
 
     probe->state = PROBE_UNTESTED;

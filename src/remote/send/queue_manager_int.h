@@ -14,7 +14,8 @@
  *   samples that are an hour older than its newest one.
  * - FE6: A request is given up only if it fails both before and after several probes with other
  *   samples have succeeded (probe_io.c). After status 500, that applies only to the backlog from
- *   before a restart or a new URL, which never shares a batch with later samples.
+ *   before a restart or a new URL, which never shares a batch with later samples. After a denial,
+ *   the request is halved first (halving_io.c).
  * - FE7: While an endpoint's rate limit is below the load, the oldest samples are skipped, unless
  *   retry_on_http_429 is true (rate_limit_int.h).
  *
@@ -92,6 +93,10 @@ struct shard {
     void *owner; /* A reference that keeps post.config alive. */
     struct stopwatch watch;
     struct probe probe;
+    struct halving {
+        size_t losses;     /* The parts that were given up. */
+        bool has_accepted; /* The endpoint has accepted a part of the batch. */
+    } halving;
     bool is_rate_limited; /* The last failed attempt falls under FE7. */
 
     /* The progress saved by an earlier process: the acknowledged position, and the end of its
@@ -140,7 +145,7 @@ struct queue_probing {
         struct later_samples *finder; /* NULL unless it was used recently. */
         mono_ms used_at;
         uint64_t accepted_window; /* The last window of which a probe was accepted, or 0. */
-        bool has_given_up;
+        bool has_given_up; /* A request was given up or halved. */
         mono_ms given_up_at;
     } of[REFUSAL_NONE];
 
@@ -296,14 +301,26 @@ void probe_deinit(struct probe *probe);
 /* Decides what follows a failed attempt of the shard's request. */
 enum post_verdict probe_judge_request(struct shard *shard, int status);
 
-/* Records how the request of a shard has ended. Call it before the batch is released. */
+/* Records how the request of a shard has ended. */
 void probe_end_request(struct shard *shard, const struct post_result *result);
+
+/* Adds the request in flight to the losses that are logged. */
+void probe_count_loss(struct shard *shard, const struct err *refusal);
 
 /* Logs the losses at a limited rate, and frees what probes no longer need. Call it regularly. */
 void probes_tick(struct queue_manager *manager);
 
 /* Logs the remaining losses and frees the shared state. */
 void probes_stop(struct queue_manager *manager);
+
+/* ---- halving_io.c ---- */
+
+/* Returns true if the request in flight, which has got this status, is large enough to halve. */
+bool halving_is_possible(const struct shard *shard, int status);
+
+/* Records how the request of a shard has ended. Returns true if it has replaced shard->sending by
+ * its halves, which are then still to be sent. Call it before probe_end_request(). */
+bool halving_end_request(struct shard *shard, const struct post_result *result);
 
 /* ---- metadata_io.c ---- */
 

@@ -27,8 +27,8 @@ struct out_batch *shard_queued_batch_of(const struct queue_manager *manager,
 void shards_hold(const struct queue_manager *manager, uint32_t segment)
 {
     for (size_t i = 0; i < manager->shards_count; i++) {
-        if (manager->shards[i]->sending)
-            out_batch_hold(manager->shards[i]->sending, segment);
+        for (const struct out_batch *part = manager->shards[i]->sending; part; part = part->next)
+            out_batch_hold(part, segment);
         for (const struct out_batch *batch = manager->shards[i]->first; batch; batch = batch->next)
             out_batch_hold(batch, segment);
     }
@@ -265,16 +265,41 @@ static void end_batch(struct shard *shard)
     manager->pending[OUT_HISTOGRAM] -= batch->histograms;
     manager->pending[OUT_EXEMPLAR] -= batch->n - batch->samples;
 
+    /* Halving has added a batch for each further part, which the spare ones must not collect. */
+    shard->sending = batch->next;
+    if (shard->sending) {
+        out_batch_free(batch);
+        return;
+    }
     out_batch_reset(batch);
     batch->next = manager->spare;
     manager->spare = batch;
-    shard->sending = NULL;
+}
+
+/* Starts a request for shard->sending, or for its first part of which something is left. */
+static void send_batch(struct shard *shard)
+{
+    struct queue_manager *manager = shard->manager;
+    while (shard->sending) {
+        shard->message = (struct message_result){ 0 };
+        queue_manager_adopt_config(manager, &shard->post, &shard->owner);
+        if (manager->v2)
+            sender_refresh_families(manager->sender, manager->sender->families.missed
+                                                         ? FAMILIES_MISSED_AGE_MS
+                                                         : FAMILIES_AGE_MS);
+        if (!skip_batch(shard) && write_message(shard)) {
+            update_shard_progress(shard);
+            shard->watch = stopwatch_start();
+            post_start(&shard->post);
+            return;
+        }
+        end_batch(shard);
+    }
 }
 
 /* Starts a request for the first batch if the shard has none in flight and the batch is due. */
 static void send_next_batch(struct shard *shard)
 {
-    struct queue_manager *manager = shard->manager;
     while (!shard->sending && is_due(shard) && !yields(shard)) {
         struct out_batch *batch = shard->first;
         shard->first = batch->next;
@@ -283,21 +308,9 @@ static void send_next_batch(struct shard *shard)
         ASSERT((shard->batches == 0) == !shard->first);
         ASSERT(batch->samples > 0); /* Only a sample opens a batch. */
 
+        batch->next = NULL;
         shard->sending = batch;
-        shard->message = (struct message_result){ 0 };
-        queue_manager_adopt_config(manager, &shard->post, &shard->owner);
-        if (manager->v2)
-            sender_refresh_families(manager->sender, manager->sender->families.missed
-                                                         ? FAMILIES_MISSED_AGE_MS
-                                                         : FAMILIES_AGE_MS);
-        if (skip_batch(shard) || !write_message(shard)) {
-            end_batch(shard);
-            continue;
-        }
-
-        update_shard_progress(shard);
-        shard->watch = stopwatch_start();
-        post_start(&shard->post);
+        send_batch(shard);
     }
 }
 
@@ -355,9 +368,19 @@ static void on_done(void *arg, const struct post_result *result)
         return;
     }
 
+    const bool is_halved = halving_end_request(shard, result);
+    probe_end_request(shard, result);
+    if (is_halved) {
+        send_batch(shard);
+        if (!shard->sending)
+            queue_manager_pump(manager);
+        return;
+    }
+
     if (result->end != POST_EMPTY)
         count_failures(shard, result);
-    probe_end_request(shard, result);
+    if (result->end == POST_GIVEN_UP)
+        probe_count_loss(shard, &result->err);
     manager->accepted_count += result->end == POST_ACCEPTED;
     manager->resharding.sent.events += (double)out_counts_all(&shard->message.sent);
     manager->resharding.busy.events += stopwatch_seconds(shard->watch);
@@ -371,6 +394,7 @@ static void on_done(void *arg, const struct post_result *result)
     shard->newest_t = max_i64(shard->message.highest, shard->newest_t);
 
     end_batch(shard);
+    send_batch(shard);
     send_next_batch(shard);
     if (!shard->sending)
         update_shard_progress(shard);
@@ -521,8 +545,7 @@ void shards_free(struct queue_manager *manager)
         struct shard *shard = manager->shards[i];
         probe_deinit(&shard->probe);
         post_deinit(&shard->post);
-        if (shard->sending)
-            out_batch_free(shard->sending);
+        free_batches(&shard->sending);
         free_batches(&shard->first);
         if (shard->owner)
             manager->sender->options.release(shard->owner);

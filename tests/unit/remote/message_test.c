@@ -400,12 +400,54 @@ static void remote_write_request_counter_wrap_clears_label_cache(void **state)
     end(&f);
 }
 
+/* Checks the kinds of the items, as the letters f, h and e, and the text of the last exemplar. */
+static void assert_items(const struct out_batch *batch, const char *kinds, const char *exemplar)
+{
+    struct str text = STR_EMPTY;
+    assert_int_equal(batch->n, strlen(kinds));
+    for (size_t i = 0; i < batch->n; i++) {
+        const struct out_item *item = &batch->v[i];
+        assert_int_equal("fhe"[item->kind], kinds[i]);
+        assert_int_equal(item->series->item, 0);
+        if (item->kind == OUT_EXEMPLAR)
+            text = str_of(batch->bytes.p + item->u.bytes.at, item->u.bytes.n);
+    }
+    assert_true(str_eq(text, str_c(exemplar)));
+}
+
+static void halves_keep_series_and_exemplars_together(void **)
+{
+    struct fixture f;
+    begin(&f);
+    struct out_series *a = add_series(&f, /*ref=*/1, "a"), *b = add_series(&f, /*ref=*/2, "b");
+    out_batch_float(f.batch, b, NOW - 1, 0);
+    out_batch_exemplar(f.batch, b, STR("expired"));
+    out_batch_float(f.batch, a, NOW, 1);
+    out_batch_histogram(f.batch, b, NOW, &(struct int_histogram){}, NULL);
+    out_batch_exemplar(f.batch, a, STR("of a"));
+    out_batch_exemplar(f.batch, b, STR("of b"));
+    out_batch_float(f.batch, a, NOW + 1, 2);
+
+    out_batch_halve(f.batch, NOW);
+    assert_items(f.batch, "fef", "of a");
+    out_batch_halve(f.batch, NOW);
+    assert_items(f.batch, "fe", "of a");
+    assert_items(f.batch->next, "f", "");
+    assert_items(f.batch->next->next, "he", "of b");
+    assert_int_equal(f.batch->next->next->histograms, 1);
+
+    out_batch_free(f.batch->next->next);
+    out_batch_free(f.batch->next);
+    end(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(remote_write_request_round_trips_through_receiver),
         cmocka_unit_test(remote_write_series_changing_sample_type_stays_in_order),
         cmocka_unit_test(remote_write_omits_old_samples_with_their_exemplars),
+        cmocka_unit_test(halves_keep_series_and_exemplars_together),
         cmocka_unit_test(remote_write_symbols_are_unique_and_first_is_empty),
         cmocka_unit_test(remote_write_snappy_encoder_matches_plain_encoding),
         cmocka_unit_test(remote_write_series_ref_can_be_reassigned_while_queued),

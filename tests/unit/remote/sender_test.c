@@ -207,6 +207,11 @@ static int refuse_first_series(const struct request *request)
     return request->series & 1 ? w.status : 204;
 }
 
+static int refuse_large_requests(const struct request *request)
+{
+    return request->count > 3 ? w.status : 204;
+}
+
 static int refuse_first_ten_minutes(const struct request *request)
 {
     return request->oldest < 10 * MINUTE ? w.status : 204;
@@ -425,7 +430,8 @@ static void permanent_status_drops_the_request(void **)
         begin(SMALL ", retry_on_http_429: false");
         run_with(refuse_all, statuses[i], 2 * MINUTE);
         assert_true(w.requests > 10);
-        assert_int_equal(failed(), w.requests * SERIES);
+        assert_int_equal(failed(), w.scraped);
+        assert_true(w.requests < (statuses[i] == 413 ? 100 : 13));
         end();
     }
 }
@@ -562,19 +568,60 @@ static void token_is_renewed_after_each_revocation(void **)
     end();
 }
 
-/* Each scrape is two requests, of which a firewall denies the first. */
+/* A firewall denies one of the ten series. A request has two scrapes. */
 static void denied_requests_do_not_block_the_others(void **)
 {
     static const int statuses[] = { 401, 403, 404, 408 };
     for (size_t i = 0; i < ARRAY_LEN(statuses); i++) {
-        begin("max_samples_per_send: 5");
+        begin("max_samples_per_send: 20, batch_send_deadline: 20s");
         run_with(refuse_first_series, statuses[i], MINUTE);
         assert_int_equal(failed(), 0);
-        run(4 * MINUTE);
+        run(5 * MINUTE);
         assert_true(lag() <= 30 * SECOND);
-        assert_true(failed() <= w.scraped / 2);
+        assert_in_range(drain(), 1, w.scraped / SERIES);
+        assert_true(failed() <= w.scraped / SERIES);
         end();
     }
+}
+
+static void request_that_is_too_large_arrives_in_parts(void **)
+{
+    static const int statuses[] = { 401, 403, 404, 408, 413 };
+    for (size_t i = 0; i < ARRAY_LEN(statuses); i++) {
+        begin("max_samples_per_send: 100, batch_send_deadline: 100s");
+        run_with(refuse_large_requests, statuses[i], 10 * MINUTE);
+        assert_true(lag() <= 2 * MINUTE);
+        queue_manager_flush(w.sender->queues[0]);
+        assert_int_equal(drain(), 0);
+        assert_int_equal(failed(), 0);
+        end();
+    }
+}
+
+/* One expired sample may have arrived in a probe. */
+static void halving_counts_expired_samples_once(void **)
+{
+    begin("max_samples_per_send: 60, batch_send_deadline: 60s, sample_age_limit: 90s");
+    run_with(refuse_large_requests, 403, 5 * MINUTE);
+    queue_manager_flush(w.sender->queues[0]);
+    const uint64_t lost = drain();
+    const struct queue_manager *manager = w.sender->queues[0];
+    assert_true(lost > 0);
+    assert_in_range(counter_get(manager->stats.dropped[OUT_FLOAT][DROP_TOO_OLD]), lost, lost + 1);
+    assert_int_equal(manager->pending[OUT_FLOAT], 0);
+    end();
+}
+
+/* Giving up each of the 600 denied samples by itself would take eight requests, with the probes. */
+static void many_denied_samples_take_few_requests(void **)
+{
+    begin("max_samples_per_send: 100");
+    run_with(refuse_all, 503, 30 * MINUTE);
+    w.requests = 0;
+    run_with(refuse_first_ten_minutes, 403, 6 * MINUTE);
+    assert_true(lag() <= 30 * SECOND);
+    assert_in_range(w.requests, 1, 1000);
+    end();
 }
 
 static void denied_old_samples_do_not_block_later_ones(void **)
@@ -650,6 +697,9 @@ int main(void)
         cmocka_unit_test(week_of_status_401_does_not_fill_the_disk),
         cmocka_unit_test(token_is_renewed_after_each_revocation),
         cmocka_unit_test(denied_requests_do_not_block_the_others),
+        cmocka_unit_test(request_that_is_too_large_arrives_in_parts),
+        cmocka_unit_test(halving_counts_expired_samples_once),
+        cmocka_unit_test(many_denied_samples_take_few_requests),
         cmocka_unit_test(denied_old_samples_do_not_block_later_ones),
         cmocka_unit_test(restart_gives_up_refused_backlog),
         cmocka_unit_test(samples_after_restart_are_never_given_up),
