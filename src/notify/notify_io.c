@@ -767,6 +767,7 @@ static void start_request(struct active_attempt *attempt)
         .response_grace_ms = state->uses_request_timeout ? 0 : RESPONSE_GRACE_MS,
         .response_bytes_max = reads_body ? SEND_PARSED_RESPONSE_BYTES_MAX : SEND_RESPONSE_BYTES_MAX,
         .secret_url = request->secret_url,
+        .secret_body = request->secret_body,
         .follows_moves = true,
         .lists_credentials = attempt->report != NULL,
         .secrets = { request->secrets[0], request->secrets[1] },

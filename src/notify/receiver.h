@@ -62,6 +62,7 @@ struct send_request {
     int64_t timeout_ms;          /* If 0, only the attempt's deadline applies. */
     struct str secrets[2];       /* Secrets in the body or in a header other than Authorization. */
     bool secret_url;             /* Errors show <redacted> in place of the URL. */
+    bool secret_body;            /* The user has written the body, so it may contain a key. */
     bool is_webhook;             /* See struct delivery_rules. */
     bool needs_confirmation;     /* step() searches the body of the response for a success. */
     struct request_limit limit;  /* A request beyond it fails temporarily, and is not sent. */
@@ -76,7 +77,7 @@ struct send_response {
     struct str body;     /* May be truncated, except with status 2xx and reads_success. */
     struct err err;      /* Transport error, in Go's wording. */
     bool timed_out;      /* The request's timeout_ms expired. */
-    bool is_misdirected; /* It has not `arrived`, because a redirect led to this 2xx response. */
+    bool is_misdirected; /* It has not `arrived`, because this 2xx response may be a proxy's. */
     bool smtp_retry;     /* An email delivery failed temporarily. */
     bool smtp_content;   /* The mail server has seen the message. */
     bool smtp_too_large; /* The mail server refused the size of the message. */

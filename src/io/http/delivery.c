@@ -14,8 +14,9 @@ bool delivery_check_redirects(const struct delivery_rules *rules,
     const bool is_other_page = redirects->changed_path || (redirects->changed_host && lost_body);
     if (redirects->ends_in_html && (is_other_page || !rules->is_webhook))
         return err_set(err, ERR_UNAVAILABLE,
-                       "the request was redirected to an HTML page, such as a login page; check "
-                       "the URL and the credentials");
+                       "the request was %s an HTML page, such as a login page; check the URL and "
+                       "the credentials",
+                       redirects->were_followed ? "redirected to" : "answered with");
 
     if (lost_body && (redirects->body_dropped_by == moved_permanently || !rules->is_webhook))
         return err_set(err, ERR_UNAVAILABLE,

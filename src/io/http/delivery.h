@@ -1,8 +1,8 @@
 /* Decides what the response to a notification or a remote write request means.
  *
- * The status alone does not tell. A proxy whose session has expired redirects to its login page,
- * which has status 200. The redirects of a call are therefore judged first. The functions keep no
- * state and may be called on any thread. */
+ * The status alone does not tell. A proxy whose session has expired shows or redirects to its login
+ * page, which has status 200. The redirects of a call and its last page are therefore judged first.
+ * The functions keep no state and may be called on any thread. */
 #ifndef TOCSIN_IO_HTTP_DELIVERY_H
 #define TOCSIN_IO_HTTP_DELIVERY_H
 
@@ -10,13 +10,14 @@
 
 enum delivery_verdict { DELIVERY_DONE, DELIVERY_RETRY, DELIVERY_REFUSED };
 
-/* What the redirects of a call have done. All members are zero if there was none. */
+/* What the redirects of a call have done. Without one, only ends_in_html can be set. */
 struct http_redirects {
+    bool were_followed;
     int body_dropped_by; /* The status after which the request continued without its body. */
     bool has_moved;      /* http_call.follows_moves has kept the body. */
     bool changed_path;   /* The last URL has another path than the first, besides a final slash. */
     bool changed_host;
-    bool ends_in_html;
+    bool ends_in_html; /* Without a redirect, it takes a request with a body, and status 2xx. */
 };
 
 /* What a kind of endpoint may respond. */

@@ -665,7 +665,7 @@ static bool is_same_path(const struct http_url *a, const struct http_url *b)
     return str_eq(str_trim_set(a->path, STR("/")), str_trim_set(b->path, STR("/")));
 }
 
-/* Flask, Express and PHP declare every text as HTML, even "ok". A page also has markup. */
+/* Flask, Express and PHP declare every text as HTML, even "ok" and JSON. A page also has markup. */
 static bool is_html_page(struct arena *arena, const struct http_result *result)
 {
     const struct str content_type =
@@ -676,7 +676,8 @@ static bool is_html_page(struct arena *arena, const struct http_result *result)
         return false;
 
     const bool is_complete = !result->body_truncated && result->err.code == ERR_NONE;
-    return !is_complete || str_contains(result->body, STR("<"));
+    return !str_starts(str_trim(result->body), STR("{")) &&
+           (!is_complete || str_contains(result->body, STR("<")));
 }
 
 static struct http_redirects describe_redirects(struct http_call_state *state,
@@ -684,6 +685,7 @@ static struct http_redirects describe_redirects(struct http_call_state *state,
 {
     const struct call_request *request = &state->request;
     return (struct http_redirects){
+        .were_followed = true,
         .body_dropped_by = request->body_dropped_by,
         .has_moved = request->has_moved,
         .changed_path = !is_same_path(&request->first_url, &request->url),
@@ -724,6 +726,8 @@ static void deliver_result(struct http_call_state *state)
     };
     if (state->request.redirects > 0)
         result.redirects = describe_redirects(state, &result);
+    else if (call->body.n > 0 && status / 100 == 2)
+        result.redirects.ends_in_html = is_html_page(&state->arena, &result);
     if (state->credentials.is_token_only)
         result.body = state->credentials.authorization;
     if (status == 401 && state->credentials.authorization.n > 0 && !state->request.cross_host) {
@@ -1002,10 +1006,13 @@ static bool redirect(struct http_call_state *state, long status, struct str loca
         state->request.cross_host = true;
 
     const struct str *secrets = state->call->secrets;
-    if (state->request.cross_host && (secrets[0].n > 0 || secrets[1].n > 0))
+    const bool has_key = secrets[0].n > 0 || secrets[1].n > 0;
+    const bool repeats_body = (status == 307 || status == 308) && state->request.body.n > 0;
+    if (state->request.cross_host && (has_key || (state->call->secret_body && repeats_body)))
         return err_set(err, ERR_IO,
-                       "the request has a key, so it does not follow a redirect to another host "
-                       "or from https to http");
+                       "the request has %s, so it does not follow a redirect to another host or "
+                       "from https to http",
+                       has_key ? "a key" : "a custom body");
     if (state->request.cross_host && state->call->secret_url)
         state->request.referer = STR_EMPTY;
 

@@ -293,6 +293,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
                 own->content_type.n > 0 ? own->content_type : STR("application/json"));
     next->timeout_ms = config->timeout_ns / 1000000;
     next->secret_url = true;
+    next->secret_body = config->payload || own->body.n > 0;
     next->is_webhook = true;
     next->limit = limit;
     next->needs_confirmation = own->success_regex.n > 0;

@@ -20,6 +20,8 @@
 #define STATUS_ACCEPTED    202
 /* Stands for any redirect that has not delivered the request. */
 #define STATUS_FOUND 302
+/* Stands for a page with status 200, which a firewall may show for only some requests. */
+#define STATUS_UNAUTHORIZED 401
 
 /* ---- responses ---- */
 
@@ -124,7 +126,8 @@ static void handle_response(void *arg, const struct http_result *result)
     };
     struct post_result out = { .status = status };
     if (!delivery_check_redirects(&rules, &result->redirects, &out.err)) {
-        fail_attempt(post, STATUS_FOUND, &out.err, /*retry_after_ms=*/0);
+        fail_attempt(post, result->redirects.were_followed ? STATUS_FOUND : STATUS_UNAUTHORIZED,
+                     &out.err, /*retry_after_ms=*/0);
         return;
     }
 

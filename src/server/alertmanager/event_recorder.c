@@ -202,6 +202,7 @@ static void post_done(void *arg, const struct http_result *result)
     int64_t attempts_max = or_default(output->webhook->max_retries, DEFAULT_ATTEMPTS);
     struct err err = result->err;
     const bool is_redirected =
+        result->redirects.were_followed &&
         !delivery_check_redirects(&(struct delivery_rules){ 0 }, &result->redirects, &err);
     if (result->arrived && result->status / 100 == 2 && !is_redirected) {
         post_finish(post);

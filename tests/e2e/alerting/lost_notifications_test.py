@@ -75,3 +75,57 @@ def test_receiver_test_fails_at_a_login_page(tmp_path, status, page, code):
             [TOCSINCTL, "receiver", "test", "r", "--config.file=a.yml", "--send"], cwd=tmp_path
         )
     assert result.returncode == code and ("login page" in result.stdout) == bool(code)
+
+
+def send_test(directory, receivers):
+    (directory / "a.yml").write_text(f"route: {{receiver: r}}\nreceivers: [{{name: r, {receivers}}}]")
+    return run([TOCSINCTL, "receiver", "test", "r", "--config.file=a.yml", "--send"], cwd=directory)
+
+
+@pytest.mark.parametrize(
+    "receivers, page, code",
+    [
+        ("pagerduty_configs: [{routing_key: k, url: '%s'}]", b"<form>", 1),
+        ("pagerduty_configs: [{routing_key: k, url: '%s'}]", b'{"message": "<b>"}', 0),
+        ("webhook_configs: [{url: '%s'}]", b"<p>Thank you", 0),
+    ],
+)
+def test_only_a_webhook_may_respond_with_a_page(tmp_path, receivers, page, code):
+    class Handler(HttpHandler):
+        def do_POST(self):
+            self.read_body()
+            self.respond(200, page, **{"Content-Type": "text/html"})
+
+    with HttpServer(Handler) as receiver:
+        result = send_test(tmp_path, receivers % receiver.url)
+    assert result.returncode == code and ("login page" in result.stdout) == bool(code)
+
+
+@pytest.mark.parametrize(
+    "status, host, settings, arrivals",
+    [
+        (307, "localhost", "payload: {key: hush}", []),
+        (308, "localhost", "body: hush", []),
+        (307, "127.0.0.1", "body: hush", [True]),
+        (302, "localhost", "body: hush", [False]),
+        (307, "localhost", "max_alerts: 1", [False]),
+    ],
+)
+def test_custom_body_stays_on_its_host(tmp_path, status, host, settings, arrivals):
+    """Status 302 leads to a result, as at Google Apps Script, and drops the body."""
+    has_key = []
+
+    class Handler(HttpHandler):
+        def do_POST(self):
+            body = self.read_body()
+            if self.path == "/next":
+                has_key.append(b"hush" in body)
+            location = f"//{host}:{self.server.server_address[1]}/next"
+            self.respond(200 if self.path == "/next" else status, Location=location)
+
+        do_GET = do_POST
+
+    with HttpServer(Handler) as receiver:
+        result = send_test(tmp_path, f"webhook_configs: [{{url: '{receiver.url}', {settings}}}]")
+    assert has_key == arrivals
+    assert ("has a custom body" in result.stdout) == (not arrivals)

@@ -84,6 +84,24 @@ def test_redirect_that_does_not_deliver_the_samples_is_retried(status, login_sta
     assert metric(sender.port, FAILED) == 0
 
 
+def test_login_page_without_a_redirect_is_retried():
+    class Proxy(Endpoint):
+        class Handler(Endpoint.Handler):
+            def do_POST(self):
+                if not self.server.faults:
+                    return super().do_POST()
+                self.read_body()
+                self.respond(200, b"<form>", **{"Content-Type": "text/html"})
+
+    endpoint = Proxy({"a": 200})
+    sender = start([endpoint.entry("a")])
+    store(sender, "waiting")
+    wait_for("the warning", lambda: "answered with an HTML page" in sender.output())
+    endpoint.faults.clear()
+    endpoint.wait("a", "waiting")
+    assert metric(sender.port, FAILED) == 0
+
+
 def test_rejected_samples_are_counted_and_not_retried():
     endpoint = Endpoint({})
     sender = start([endpoint.entry("a")])
