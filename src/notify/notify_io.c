@@ -52,6 +52,10 @@
  * the response, the next flush would send a duplicate. */
 #define RESPONSE_GRACE_MS 1000
 
+/* The longest wait of a request for its turn under max_requests_per_minute. After a peer timeout,
+ * which is 15 seconds by default, its attempt would count as stalled, and a peer would send too. */
+#define TURN_WAIT_MS_MAX 8000
+
 static struct metric_vec *template_errors;
 METRIC_GLOBAL(COUNTER, template_errors, "tocsin_notification_template_errors_total",
               "Number of notification attempts in which a template failed to render.",
@@ -80,8 +84,10 @@ struct attempt_state {
     struct smtp_job smtp_job; /* The job of the request, with render_email() as its callback. */
     int64_t step_began_us;    /* On the CPU clock of the thread. */
     uint32_t requests;
+    uint64_t ticket;        /* See struct request_turn. */
+    struct loop_timer turn; /* Starts a request that waits for its turn. */
     bool uses_request_timeout; /* The request's timeout_ms ends before the deadline. */
-    bool in_call;
+    bool in_call;              /* A request waits for its turn or its response. */
     bool may_have_arrived;  /* A request was sent, and the receiver has not refused it. */
     bool withdrawn;         /* No further request may follow the one that was sent. */
     struct str style_error; /* Why the actionable message failed, if the default one replaced it. */
@@ -399,6 +405,13 @@ static struct error_texts texts_of(struct active_attempt *attempt, const struct 
     return public_error_texts(&attempt->arena, attempt->spec.integration->name, why);
 }
 
+/* Tells the limit on requests how the last one has ended. */
+static void settle_request(struct active_attempt *attempt, enum request_fate fate)
+{
+    request_rates_settle(&attempt->io->rates, attempt->state->ticket, fate);
+    attempt->state->ticket = 0;
+}
+
 /* Reports the result of an attempt, releases its references and frees the attempt. */
 static void finish_attempt(struct active_attempt *attempt, enum send_outcome outcome,
                            const struct send_error *why)
@@ -406,6 +419,9 @@ static void finish_attempt(struct active_attempt *attempt, enum send_outcome out
     struct notify_io *io = attempt->io;
     const double seconds = stopwatch_seconds(attempt->watch);
     (void)map64_remove(&io->running, attempt->spec.id);
+    loop_timer_stop(io->loop, &attempt->state->turn);
+    const bool may_count = outcome == SEND_DONE || attempt->state->may_have_arrived;
+    settle_request(attempt, may_count ? REQUEST_DELIVERED : REQUEST_REFUSED);
     struct send_error shown = *why;
     if (attempt->report && attempt->state->rejected_recipients.n > 0)
         outcome = send_fail(
@@ -739,8 +755,9 @@ static void start_email(struct active_attempt *attempt)
 }
 
 /* Starts the HTTP or SMTP request that step() has produced. */
-static void start_request(struct active_attempt *attempt)
+static void start_request(void *arg)
 {
+    struct active_attempt *attempt = arg;
     struct attempt_state *state = attempt->state;
     const struct send_request *request = &state->request;
     int64_t left_ms = time_left_ms(attempt);
@@ -792,15 +809,26 @@ static void send_next_request(struct active_attempt *attempt)
         return;
     }
 
-    /* A request that waited here would count as stalled, and a peer would send it too. */
-    why.retry_after_ms =
-        request_rates_admit(&attempt->io->rates, attempt->state->request.limit, clock_mono());
-    if (why.retry_after_ms > 0) {
+    /* The turn must leave time for the response. */
+    struct attempt_state *state = attempt->state;
+    const int64_t left_ms = time_left_ms(attempt);
+    const int64_t wait_ms_max = left_ms ? min_i64(left_ms / 2, TURN_WAIT_MS_MAX) : TURN_WAIT_MS_MAX;
+    settle_request(attempt, REQUEST_DELIVERED);
+    const struct request_turn turn =
+        request_rates_admit(&attempt->io->rates, state->request.limit, clock_mono(), wait_ms_max);
+    state->ticket = turn.ticket;
+
+    if (!turn.is_admitted) {
+        why.retry_after_ms = turn.wait_ms;
         send_retry(&why, SEND_REASON_RATE_LIMITED, "max_requests_per_minute has been reached");
         finish_attempt(attempt, SEND_RETRY, &why);
-        return;
+    } else if (turn.wait_ms > 0) {
+        state->in_call = true;
+        state->turn = (struct loop_timer){ .fire = start_request, .arg = attempt };
+        loop_timer_in(attempt->io->loop, &state->turn, turn.wait_ms);
+    } else {
+        start_request(attempt);
     }
-    start_request(attempt);
 }
 
 /* Handles a request of a test notification. It is reported, and sent unless this is a preview. */
@@ -996,6 +1024,9 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
         mask_request_secrets(&attempt->arena, &answered, &why);
 
     const bool has_failed = outcome == SEND_RETRY || outcome == SEND_FAIL;
+    if (has_failed && response && response->arrived)
+        settle_request(attempt,
+                       response->status / 100 == 2 ? REQUEST_REFUSED_IN_BODY : REQUEST_REFUSED);
 
     /* An integration retries after a success status only if it cannot read the response. */
     state->may_have_arrived |= outcome == SEND_RETRY && response && response->status / 100 == 2;

@@ -65,7 +65,7 @@ struct send_request {
     bool secret_body;            /* The user has written the body, so it may contain a key. */
     bool is_webhook;             /* See struct delivery_rules. */
     bool needs_confirmation;     /* step() searches the body of the response for a success. */
-    struct request_limit limit;  /* A request beyond it fails temporarily, and is not sent. */
+    struct request_limit limit;  /* A request waits for its turn, or fails temporarily. */
     const struct smtp_job *smtp; /* For email; replaces all fields above. */
 };
 

@@ -264,6 +264,28 @@ def test_dingtalk_gets_a_third_of_its_limit_from_one_replica():
         wait_for("the first messages", lambda: len(service.texts) == 6)
 
 
+def test_feishu_gets_at_most_five_requests_a_second():
+    with Service(IMITATIONS["feishu"]) as service:
+        server = start("feishu", service.url)
+        posted_at = time.monotonic()
+        post_alerts(server.port, *(alert(f"Down{i}") for i in range(11)))
+        wait_for("the messages", lambda: len(service.texts) == 11)
+
+    assert time.monotonic() - posted_at > 2
+    assert "per_minute has been reached" not in server.output()
+
+
+def test_refused_request_does_not_use_up_the_limit():
+    with Service(lambda request: "delivered") as service:
+        service.replies += [(429, b""), (503, b"")]
+        hook = {"url": service.url, "max_requests_per_minute": 1}
+        receivers = [{"name": "r", "webhook_configs": [hook]}]
+        route = {"receiver": "r", "group_wait": "0s"}
+        server = Server(json.dumps({"route": route, "receivers": receivers}))
+        post_alerts(server.port, alert("Down"))
+        wait_for("the message", lambda: service.texts)
+
+
 def test_ntfy_accepts_hostile_alerts():
     port = free_port()
     limit = "--visitor-request-limit-exempt-hosts=127.0.0.1"
