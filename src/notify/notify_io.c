@@ -89,6 +89,7 @@ struct attempt_state {
     bool uses_request_timeout; /* The request's timeout_ms ends before the deadline. */
     bool in_call;              /* A request waits for its turn or its response. */
     bool may_have_arrived;  /* A request was sent, and the receiver has not refused it. */
+    bool is_ambiguous;      /* See struct notify_result. */
     bool withdrawn;         /* No further request may follow the one that was sent. */
     struct str style_error; /* Why the actionable message failed, if the default one replaced it. */
     struct str logged_fault;    /* send.fault_error for the log, if that lacks a quotation. */
@@ -374,6 +375,7 @@ static void report_result(struct active_attempt *attempt, enum send_outcome outc
         .seconds = seconds,
         .requests = attempt->state->requests,
         .is_unanswered = outcome != SEND_DONE && attempt->state->may_have_arrived,
+        .is_ambiguous = outcome != SEND_DONE && attempt->state->is_ambiguous,
     };
     if (outcome == SEND_DONE && result.rejected_recipients.n > 0)
         result.reached_recipients = list_reached_recipients(attempt);
@@ -512,6 +514,7 @@ static void judge_redirects(struct active_attempt *attempt, const struct http_re
     const struct delivery_rules rules = { .is_webhook = state->request.is_webhook };
     if (response->arrived && !delivery_check_redirects(&rules, redirects, &response->err)) {
         response->arrived = false;
+        state->is_ambiguous = rules.is_webhook;
         response->is_misdirected = response->status / 100 == 2;
 
         /* The error status of a login page says nothing about the message. */

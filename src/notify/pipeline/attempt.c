@@ -20,6 +20,10 @@
 /* Replaces a peer timeout of zero in stall detection. It is Alertmanager's default. */
 enum { STALL_DEFAULT_MS = 15000 };
 
+/* The receiver may have acted on an attempt with an ambiguous result. A delivery makes only two
+ * such attempts, this far apart. */
+static constexpr int64_t ambiguous_pause_ms = 20'000;
+
 static int64_t stall_timeout_ms(const struct notifier *notifier)
 {
     const int64_t timeout_ms = notifier->options.peer_timeout_ms;
@@ -88,6 +92,16 @@ static void open_attempt(struct stage_call *call, struct delivery *delivery, uin
 
 void notify_attempt_start(struct stage_call *call, struct delivery *delivery)
 {
+    if (mono_before(call->now, delivery->ambiguous_until)) {
+        if (!delivery->turn.has_failed)
+            notify_turn_failed(call, delivery);
+        delivery->retry_at = delivery->ambiguous_until;
+        notify_delivery_set_state(delivery, DELIVERY_WAITING);
+        timer_arm(&call->notifier->delivery_timers, &delivery->timer,
+                  mono_min(delivery->retry_at, delivery->flush->deadline));
+        return;
+    }
+
     cancel_replaced_attempts(call, delivery);
     notify_delivery_set_state(delivery, DELIVERY_SENDING);
     open_attempt(call, delivery, /*early_id=*/0);
@@ -191,6 +205,10 @@ void notify_attempt_end(struct stage_call *call, struct delivery *delivery,
     notify_delivery_set_state(delivery,
                               result->outcome == SEND_DONE ? DELIVERY_RECORDING : DELIVERY_WAITING);
     delivery->attempt.rejected = result->outcome == SEND_FAIL;
+    if (result->is_ambiguous)
+        delivery->ambiguous_until = delivery->ambiguous_until.ms == 0
+                                        ? mono_add(call->now, ambiguous_pause_ms)
+                                        : delivery->flush->deadline;
     if (result->is_unanswered)
         delivery->attempt.unanswered_s =
             (double)max_i64(call->now.ms - delivery->attempt.started_at.ms, 1) / 1000;

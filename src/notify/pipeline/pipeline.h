@@ -227,6 +227,7 @@ struct notify_result {
     double seconds;     /* Duration of the attempt. */
     uint32_t requests;  /* Number of HTTP requests made; 0 counts as one. */
     bool is_unanswered; /* The failed request was sent, and the receiver has not refused it. */
+    bool is_ambiguous;  /* A webhook's redirect has led to a login page, or to its result. */
 };
 
 /* ---- Notifier ---- */

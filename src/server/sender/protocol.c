@@ -87,6 +87,7 @@ enum {
     RESULT_RECIPIENT_FAULT,
     RESULT_REACHED_RECIPIENTS,
     RESULT_LOGGED_ERROR,
+    RESULT_AMBIGUOUS,
     RESULT_FIELDS
 };
 enum {
@@ -447,6 +448,7 @@ void sender_result_write(struct buf *out, const struct notify_result *result)
     pb_write_f64(out, RESULT_SECONDS, result->seconds);
     pb_write_u64(out, RESULT_REQUESTS, result->requests);
     pb_write_bool(out, RESULT_UNANSWERED, result->is_unanswered);
+    pb_write_bool(out, RESULT_AMBIGUOUS, result->is_ambiguous);
     pb_write_str(out, RESULT_REJECTED_RECIPIENTS, result->rejected_recipients);
     pb_write_u64(out, RESULT_CAUSE, result->cause);
     pb_write_i64(out, RESULT_HTTP_STATUS, result->http_status);
@@ -484,6 +486,7 @@ bool sender_result_read(struct arena *arena, struct str message, struct notify_r
         .seconds = pb_f64(&fields[RESULT_SECONDS]),
         .requests = (uint32_t)pb_u64(&fields[RESULT_REQUESTS]),
         .is_unanswered = pb_u64(&fields[RESULT_UNANSWERED]) != 0,
+        .is_ambiguous = pb_u64(&fields[RESULT_AMBIGUOUS]) != 0,
     };
     result->data = read_values(arena, message, RESULT_VALUE, &result->data_count);
     return result->retry_after_ms >= 0 && isfinite(result->seconds) &&

@@ -892,6 +892,26 @@ static void failure_of_the_early_attempt_leaves_the_regular_one_open(void **stat
     assert_int_equal(take_flush_result(), FLUSH_RESULT_OK);
 }
 
+/* The receiver may create a ticket for each attempt. Peers take over at once. */
+static void ambiguous_attempt_is_repeated_only_once(void **)
+{
+    join_cluster(THIS_REPLICA, TOCSIN, TOCSIN);
+    FLUSH(fire("A"));
+    FINISH_ATTEMPT(0, .outcome = SEND_RETRY, .is_ambiguous = true, .error = STR("redirected"));
+    run_for_ms(STATUS_INTERVAL_MS);
+    assert_int_equal(fixture.last_status.items[0].state, SENDER_FAILED);
+
+    run_for_ms(19'000);
+    assert_int_equal(fixture.attempts_count, 1);
+    run_for_ms(2'000);
+    assert_int_equal(fixture.attempts_count, 2);
+
+    FINISH_ATTEMPT(1, .outcome = SEND_RETRY, .is_ambiguous = true, .error = STR("redirected"));
+    run_for_ms(FLUSH_TIMEOUT_MS);
+    assert_int_equal(fixture.attempts_count, 2);
+    assert_int_equal(take_flush_result(), FLUSH_RESULT_FAILED);
+}
+
 /* ---- Rate limits ---- */
 
 /* A failure would make the next replica send at once, and hit the same rate limit. */
@@ -1310,6 +1330,7 @@ int main(void)
         TEST(early_failures_do_not_lengthen_the_later_backoff),
         TEST(success_of_either_open_attempt_ends_the_delivery),
         TEST(failure_of_the_early_attempt_leaves_the_regular_one_open),
+        TEST(ambiguous_attempt_is_repeated_only_once),
         TEST(rate_limit_is_not_reported_as_a_failure),
         TEST(single_error_is_retried_before_a_peer_takes_over),
         TEST(single_error_that_a_peer_covers_is_no_failure),
