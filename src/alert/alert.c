@@ -255,11 +255,12 @@ uint64_t alert_source_of_group(uint64_t process_id, uint64_t group, struct wire_
 uint64_t alert_source_of_sender(struct str generator_url, struct str address,
                                 struct wire_time starts_at)
 {
-    /* Prometheus, vmalert and Loki keep the start of a firing, and link to these pages. */
+    /* Prometheus, vmalert and Loki keep the start of a firing, and link to these pages. Loki and
+     * the rulers have no external URL by default, so only the address tells them apart. */
     static const char *const pages[] = { "/graph?g0.expr=", "/alert?group_id=", "/explore?left=" };
     for (size_t i = 0; i < ARRAY_LEN(pages); i++) {
         const size_t at = str_find(generator_url, str_c(pages[i]));
-        if (at == STR_NPOS || at == 0)
+        if (at == STR_NPOS)
             continue;
         const struct label server = { str_sub(generator_url, 0, at), address };
         return source_of_firing(labels_fingerprint((struct labels){ &server, 1 }), starts_at);

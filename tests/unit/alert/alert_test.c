@@ -259,7 +259,7 @@ static uint64_t source_of(const char *url, const char *address, wall_ms starts_a
 }
 
 /* A source identifies one firing on one Prometheus server. All senders whose generator URL is not
- * the absolute link of a rule engine count as one source. */
+ * the link of a rule engine count as one source. */
 static void source_depends_on_external_url_address_and_start(void **state)
 {
     (void)state;
@@ -270,17 +270,19 @@ static void source_depends_on_external_url_address_and_start(void **state)
     assert_int_not_equal(source_of("http://q/graph?g0.expr=up", "10.0.0.1", start), source);
     assert_int_not_equal(source_of("http://p/graph?g0.expr=up", "10.0.0.2", start), source);
     assert_int_not_equal(source_of("http://p/graph?g0.expr=up", "10.0.0.1", start + 1), source);
-    assert_int_equal(source_of("/graph?g0.expr=up", "10.0.0.1", start), ALERT_SOURCE_CLIENTS);
     assert_int_equal(source_of("http://p/", "10.0.0.1", start), ALERT_SOURCE_CLIENTS);
 }
 
-/* The first URL is from vmalert 1.79. The others have the forms of later versions and of Loki. */
+/* The first URL is from vmalert 1.79. The others have the forms of later versions and of Loki, and
+ * those of Loki and Thanos Ruler without an external URL. */
 static void other_rule_engines_are_sources_like_prometheus(void **state)
 {
     (void)state;
     const char *const urls[] = { "http://v:8880/vmalert/api/v1/alert?group_id=5&alert_id=7",
                                  "http://v:8880/vmalert/alert?group_id=5&alert_id=7",
-                                 "http://g/explore?left=%7B%22queries%22%3A%5B%5D%7D" };
+                                 "http://g/explore?left=%7B%22queries%22%3A%5B%5D%7D",
+                                 "/explore?left=%7B%22queries%22%3A%5B%5D%7D",
+                                 "/graph?g0.expr=up&g0.tab=1" };
     for (size_t i = 0; i < ARRAY_LEN(urls); i++) {
         assert_true(alert_source_is_one_firing(source_of(urls[i], "10.0.0.1", 1000)));
         assert_int_not_equal(source_of(urls[i], "10.0.0.1", 1000),
