@@ -116,7 +116,7 @@ static const struct flag flags[] = {
       "removed. 0 or less disables the limit."),
     F(I64, alerting.silences_max_size_bytes, "silences.max-silence-size-bytes", "0",
       "Reject a silence whose encoded form is larger than this. 0 or less disables the limit.",
-      .takes_units = true),
+      .aliases = "silences.max-per-silence-bytes", .takes_units = true),
     F(BOOL, alerting.log_silences, "log.silences", "false",
       "Write a log message whenever a silence is created, updated or expired."),
     F(GO_DURATION, alerting.alerts_gc_interval_ns, "alerts.gc-interval", "30m",
