@@ -109,8 +109,8 @@ struct otlp_settings {
 };
 
 /* Stores an OTLP ExportMetricsServiceRequest, translated as the otlp section of the configuration
- * specifies. Data points that cannot be stored are dropped. If they only could not be translated,
- * and were not all invalid, the response is a success that has their errors. */
+ * specifies. Data points that cannot be stored are dropped. If others are stored, the response is
+ * a success that has their errors. */
 void receiver_write_otlp(struct receiver *receiver, const struct otlp_settings *settings,
                          struct arena *arena, struct str message, wall_ms now,
                          struct write_response *out);

@@ -34,37 +34,61 @@ static bool decompress(struct api_call *call, struct memory_reservation *memory,
     return false;
 }
 
-/* Responds with an ExportMetricsServiceResponse that reports a partial success, in the encoding of
- * the request. */
-static void respond_partly_stored(struct api_call *call, const struct write_response *result)
+/* Responds with a message in the encoding of the request, and frees it. */
+static void respond_message(struct api_call *call, int status, struct buf *body)
+{
+    const struct str type = is_json(call) ? STR("application/json") : STR("application/x-protobuf");
+    http_response_text(call->res, status, type, buf_view(body));
+    buf_deinit(body);
+    api_respond_empty(call, status);
+}
+
+/* Responds with an ExportMetricsServiceResponse, which is empty after a full success. */
+static void respond_stored(struct api_call *call, const struct write_response *result)
 {
     enum { PARTIAL_SUCCESS = 1, REJECTED_DATA_POINTS = 1, ERROR_MESSAGE = 2 };
     const struct str text = utf8_repair(call->req->arena, result->text);
+    struct buf body = { 0 };
     if (is_json(call)) {
         struct json_writer w;
-        api_body_begin(call, &w);
+        json_writer_init(&w, &body);
         jw_object(&w);
-        jw_key(&w, STR("partialSuccess"));
-        jw_object(&w);
-        jw_key(&w, STR("rejectedDataPoints"));
-        jw_str(&w,
-               arena_printf(call->req->arena, "%llu", (unsigned long long)result->dropped_points));
-        jw_key(&w, STR("errorMessage"));
-        jw_str(&w, text);
+        if (text.n > 0) {
+            jw_key(&w, STR("partialSuccess"));
+            jw_object(&w);
+            jw_kv(
+                &w, STR("rejectedDataPoints"),
+                arena_printf(call->req->arena, "%llu", (unsigned long long)result->dropped_points));
+            jw_kv(&w, STR("errorMessage"), text);
+            jw_object_end(&w);
+        }
         jw_object_end(&w);
-        jw_object_end(&w);
-        api_body_end(call);
-        return;
+    } else if (text.n > 0) {
+        const size_t at = pb_begin(&body, PARTIAL_SUCCESS);
+        pb_write_u64(&body, REJECTED_DATA_POINTS, result->dropped_points);
+        pb_write_str(&body, ERROR_MESSAGE, text);
+        pb_end(&body, at);
     }
+    respond_message(call, 200, &body);
+}
 
+/* Responds with a google.rpc.Status, from which a client takes the reason that it logs. OTLP lets a
+ * server omit its code. */
+static void respond_failed(struct api_call *call, int status, struct str reason)
+{
+    enum { MESSAGE = 2 };
+    const struct str text = utf8_repair(call->req->arena, reason);
     struct buf body = { 0 };
-    const size_t at = pb_begin(&body, PARTIAL_SUCCESS);
-    pb_write_u64(&body, REJECTED_DATA_POINTS, result->dropped_points);
-    pb_write_str(&body, ERROR_MESSAGE, text);
-    pb_end(&body, at);
-    http_response_text(call->res, 200, STR("application/x-protobuf"), buf_view(&body));
-    buf_deinit(&body);
-    api_respond_empty(call, 200);
+    if (is_json(call)) {
+        struct json_writer w;
+        json_writer_init(&w, &body);
+        jw_object(&w);
+        jw_kv(&w, STR("message"), text);
+        jw_object_end(&w);
+    } else {
+        pb_write_str(&body, MESSAGE, text);
+    }
+    respond_message(call, status, &body);
 }
 
 /* Converts the body to uncompressed protobuf and stores its samples. A step that fails leaves
@@ -101,12 +125,10 @@ static void handle_otlp(struct api_call *call)
     buf_deinit(&plain);
     buf_deinit(&message);
 
-    if (result.status < 300 && result.text.n > 0)
-        respond_partly_stored(call, &result);
-    else if (result.status < 300)
-        api_respond_empty(call, 200);
+    if (result.status < 300)
+        respond_stored(call, &result);
     else
-        api_respond_error(call, result.status, result.text);
+        respond_failed(call, result.status, result.text);
 }
 
 void v1_otlp(struct api_call *call)
@@ -125,13 +147,13 @@ void v1_otlp(struct api_call *call)
                                        "[application/json, application/x-protobuf]",
                                        STR_ARG(type)));
     else if (encoding.n && !str_eq(encoding, STR("gzip")))
-        api_respond_error(
+        respond_failed(
             call, 400,
             arena_printf(a,
                          "unsupported compression: %.*s. Only \"gzip\" or no compression supported",
                          STR_ARG(encoding)));
     else if (!v1_retain_config(call))
-        api_respond_error(call, 503, STR("Service Unavailable"));
+        respond_failed(call, 503, STR("Service Unavailable"));
     else
         v1_run_on(call, API_V1_WRITES, handle_otlp);
 }

@@ -1176,12 +1176,12 @@ void receiver_write_otlp(struct receiver *receiver, const struct otlp_settings *
     else
         otlp_totals_rollback(&ingest.totals);
 
-    /* As in Prometheus, a rejection by the storage keeps status 400, and a request that has
-     * nothing but unsupported temporalities succeeds. */
+    /* A request of which a part is stored is a partial success (OTLP/HTTP). As in Prometheus, so is
+     * one that has nothing but unsupported temporalities. */
     if (ingest.batch.committed && out->status == 400) {
         out->dropped_points = ingest.dropped_points;
-        if ((ingest.stored_points > 0 || ingest.has_non_cumulative) &&
-            ingest.storage_rejections == 0)
+        if (ingest.stored_points > 0 ||
+            (ingest.has_non_cumulative && ingest.storage_rejections == 0))
             out->status = 204;
     }
     receiver_count(receiver, out);

@@ -99,7 +99,7 @@ static void send_and_expect(struct buf *message, enum otlp_translation how, int 
     memory_storage_free(st.inner);
 }
 
-/* The test storage rejects the series "new" as over the series limit. The response is 400, but
+/* The test storage rejects the series "new" as over the series limit. That is a partial success:
  * "known" is stored. */
 static void otlp_series_over_series_limit_does_not_affect_others(void **state)
 {
@@ -109,7 +109,7 @@ static void otlp_series_over_series_limit_does_not_affect_others(void **state)
     append_resource(&m, &metrics);
     append_gauge(&metrics, "known", "k", "v");
     append_resource(&m, &metrics);
-    send_and_expect(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "{__name__=\"known\", k=\"v\"}");
+    send_and_expect(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 204, "{__name__=\"known\", k=\"v\"}");
 }
 
 /* The test storage rejects "new" as over the series limit, and "wrong" has an empty attribute
@@ -122,7 +122,7 @@ static void otlp_error_after_series_limit_keeps_the_rest(void **state)
     append_gauge(&metrics, "new", "k", "v");
     append_gauge(&metrics, "wrong", "", "v");
     append_resource(&m, &metrics);
-    send_and_expect(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "{__name__=\"known\", k=\"v\"}");
+    send_and_expect(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 204, "{__name__=\"known\", k=\"v\"}");
 }
 
 static void otlp_invalid_utf8_is_replaced(void **state)

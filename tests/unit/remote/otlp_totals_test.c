@@ -162,7 +162,7 @@ static void full_totals_reject_new_series_until_idle_ones_expire(void **state)
 
     /* After four minutes, a new series is still rejected, but m is updated. */
     f->now += 4 * 60 * 1000;
-    assert_int_equal(post(f, SUM("newest", SECONDS(2, 3), 9) "," SUM("m", SECONDS(2, 3), 1)), 400);
+    assert_int_equal(post(f, SUM("newest", SECONDS(2, 3), 9) "," SUM("m", SECONDS(2, 3), 1)), 204);
 
     /* After six minutes, the idle series have expired. The new one fits, and n0 starts from
      * zero. */
