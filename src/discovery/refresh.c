@@ -343,7 +343,16 @@ const json_t *refresh_array(struct refresh *refresh, size_t i, struct err *err)
 const struct xml_node *refresh_xml(struct refresh *refresh, size_t i, struct err *err)
 {
     struct str body;
-    return refresh_body(refresh, i, &body, err) ? xml_parse(refresh->arena, body, err) : NULL;
+    if (!refresh_body(refresh, i, &body, err))
+        return NULL;
+
+    /* The page of a proxy can be well-formed, and would be read as a list without targets. */
+    const struct xml_node *root = xml_parse(refresh->arena, body, err);
+    if (root && str_eq_nocase(root->name, STR("html"))) {
+        err_set(err, ERR_INVALID, "the response is an HTML page");
+        return NULL;
+    }
+    return root;
 }
 
 json_t *refresh_index(struct refresh *refresh, const json_t *array, const char *key)

@@ -167,7 +167,7 @@ struct azure_refresh {
 
     /* JSON arrays of the scale sets and the standalone machines. */
     const json_t *scale_sets, *standalone;
-    json_t *statuses; /* The standalone machines with their instance views, by lower-case ID. */
+    json_t *power_states; /* Those of the standalone machines, by lower-case ID. */
 };
 
 static const struct list_format pages = { .items = "value", .next = "nextLink" };
@@ -231,8 +231,13 @@ static void plan_scale_sets(struct refresh *refresh)
         struct str name = js_str(set, "name");
         struct str what = arena_printf(
             refresh->arena, "virtualMachineScaleSets/%.*s/virtualMachines", STR_ARG(name));
+
+        /* A Flexible scale set rejects a request for instance views. Its machines are also in the
+         * lists of the standalone ones. */
+        const bool is_flexible =
+            str_eq_nocase(js_text(js_at(set, "properties.orchestrationMode")), STR("Flexible"));
         pagination_add_query(refresh, list_of(refresh, resource_group_url(refresh, group), what.p,
-                                              "&%24expand=instanceView"));
+                                              is_flexible ? "" : "&%24expand=instanceView"));
     }
     if (json_array_size(state->standalone) == 0)
         return;
@@ -289,28 +294,59 @@ static bool add_machines(struct refresh *refresh, const json_t *all, struct str 
     return ok;
 }
 
-/* Indexes the last list that plan_scale_sets() requested. The case of an ID differs between
- * lists. */
-static void index_statuses(struct refresh *refresh)
+/* Returns a state such as "running", or nothing if the machine has no instance view. */
+static struct str listed_power_state(const json_t *vm)
+{
+    const struct str prefix = STR("PowerState/");
+    const json_t *statuses = js_at(vm, "properties.instanceView.statuses");
+    for (size_t i = 0; i < json_array_size(statuses); i++) {
+        const struct str code = js_str(json_array_get(statuses, i), "code");
+        if (str_starts(code, prefix))
+            return str_from(code, prefix.n);
+    }
+    return STR_EMPTY;
+}
+
+/* The case of an ID differs between lists. */
+static struct str key_of(struct refresh *refresh, const json_t *vm)
+{
+    return arena_lower(refresh->arena, js_str(vm, "id"));
+}
+
+/* Reads the last list that plan_scale_sets() requested. That may have failed, and jobs select their
+ * targets by the state, so a machine that it lacks keeps its state from an earlier refresh. */
+static void update_power_states(struct refresh *refresh)
 {
     struct azure_refresh *state = refresh->context;
-    state->statuses = refresh_own(refresh, json_object());
     if (json_array_size(state->standalone) == 0)
         return;
 
-    const json_t *all = pagination_items(refresh, json_array_size(state->scale_sets));
-    for (size_t i = 0; i < json_array_size(all); i++) {
-        json_t *vm = json_array_get(all, i);
-        const struct str id = arena_lower(refresh->arena, js_str(vm, "id"));
-        json_object_setn_nocheck(state->statuses, id.p, id.n, vm);
+    json_t *cached = js_parse(refresh_cache_get(refresh, STR("power states")), &(struct err){ 0 });
+    json_t *known = refresh_own(refresh, cached ? cached : json_object());
+    const json_t *listed = pagination_items(refresh, json_array_size(state->scale_sets));
+    for (size_t i = 0; i < json_array_size(listed); i++) {
+        const struct str key = key_of(refresh, json_array_get(listed, i));
+        const struct str power = listed_power_state(json_array_get(listed, i));
+        if (power.n > 0)
+            json_object_setn_new_nocheck(known, key.p, key.n, json_stringn(power.p, power.n));
     }
+
+    /* Machines that no longer exist are forgotten. */
+    state->power_states = refresh_own(refresh, json_object());
+    for (size_t i = 0; i < json_array_size(state->standalone); i++) {
+        const struct str key = key_of(refresh, json_array_get(state->standalone, i));
+        json_t *power = json_object_getn(known, key.p, key.n);
+        if (power)
+            json_object_setn_nocheck(state->power_states, key.p, key.n, power);
+    }
+    refresh_cache_set(refresh, STR("power states"), js_format(refresh->arena, state->power_states));
 }
 
 /* Requests each network interface separately, because no list includes the public addresses. */
 static void plan_interfaces(struct refresh *refresh)
 {
     const struct azure_refresh *state = refresh->context;
-    index_statuses(refresh);
+    update_power_states(refresh);
     bool ok = add_machines(refresh, state->standalone, /*scale_set=*/STR_EMPTY);
     for (size_t i = 0; ok && i < json_array_size(state->scale_sets); i++)
         ok = add_machines(refresh, pagination_items(refresh, i),
@@ -343,22 +379,12 @@ static bool find_address(struct refresh *refresh, const struct machine *machine,
     return true;
 }
 
-/* Returns a state such as "running", or nothing if it is unknown. */
 static struct str power_state(struct refresh *refresh, const struct machine *machine)
 {
     const struct azure_refresh *state = refresh->context;
-    const json_t *vm = machine->vm;
-    if (machine->scale_set.n == 0)
-        vm = js_get(state->statuses, arena_lower(refresh->arena, js_str(vm, "id")));
-
-    const struct str prefix = STR("PowerState/");
-    const json_t *statuses = js_at(vm, "properties.instanceView.statuses");
-    for (size_t i = 0; i < json_array_size(statuses); i++) {
-        const struct str code = js_str(json_array_get(statuses, i), "code");
-        if (str_starts(code, prefix))
-            return str_from(code, prefix.n);
-    }
-    return STR_EMPTY;
+    if (machine->scale_set.n > 0)
+        return listed_power_state(machine->vm);
+    return js_text(js_get(state->power_states, key_of(refresh, machine->vm)));
 }
 
 static void put_machine(struct refresh *refresh, const struct machine *machine, const json_t *ip)

@@ -182,6 +182,21 @@ static void list_files(struct mechanism *mechanism, struct arena *arena, struct 
     }
 }
 
+/* Appends the known files to `names` unless they are gone. A directory that cannot be listed has no
+ * matches, which does not show that. */
+static void list_known_files(struct file_sd *provider, struct buf *names)
+{
+    struct fs *fs = provider->mechanism.env->fs;
+    const struct known_file *file;
+    for (size_t cursor = 0; (file = map_next(&provider->known, &cursor)) != NULL;) {
+        struct err err = { 0 };
+        if (!fs->stat(fs, file->path, &(struct fs_stat){ 0 }, &err) && err.code == ERR_NOT_FOUND)
+            continue;
+        buf_str(names, file->path);
+        buf_byte(names, '\0');
+    }
+}
+
 /* Reads all matching files and updates the groups. */
 static void scan_files(struct file_sd *provider)
 {
@@ -191,6 +206,7 @@ static void scan_files(struct file_sd *provider)
     arena_init(&arena, ARENA_NO_LIMIT);
     provider->mechanism.lacks_source = false;
     list_files(&provider->mechanism, &arena, &names);
+    list_known_files(provider, &names);
 
     struct map current = { 0 };
     struct str rest = buf_view(&names), path;

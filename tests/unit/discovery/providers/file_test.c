@@ -65,6 +65,25 @@ static void file_sd_keeps_targets_of_invalid_but_not_removed_file(void **state)
     sd_fixture_end(&fixture);
 }
 
+static bool fail_to_list(struct fs *, struct str, struct buf *, struct err *err)
+{
+    return err_set(err, ERR_IO, "too many open files");
+}
+
+static void file_sd_keeps_targets_while_listing_fails(void **)
+{
+    struct sd_fixture fixture;
+    sd_fixture_begin(&fixture, &file_kind, "{files: [/t/*.json]}");
+    memfs_put(fixture.files, STR("/t/a.json"), STR("[{\"targets\": [\"a:1\"]}]"));
+    sd_fixture_start(&fixture);
+
+    memfs_fs(fixture.files)->list = fail_to_list;
+    sd_fixture_wake(&fixture);
+    assert_string_equal(sd_fixture_targets(&fixture),
+                        "{__address__=\"a:1\", __meta_filepath=\"/t/a.json\"}\n");
+    sd_fixture_end(&fixture);
+}
+
 static void file_sd_lacks_source_while_a_file_is_absent_or_invalid(void **state)
 {
     (void)state;
@@ -87,6 +106,7 @@ static void file_sd_lacks_source_while_a_file_is_absent_or_invalid(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(file_sd_keeps_targets_while_listing_fails),
         cmocka_unit_test(file_sd_lacks_source_while_a_file_is_absent_or_invalid),
         cmocka_unit_test(file_sd_rereads_files_when_directory_changes),
         cmocka_unit_test(file_sd_keeps_targets_of_invalid_but_not_removed_file),
