@@ -1,4 +1,4 @@
-/* Issues the certificates with OpenSSL. Both keys are ECDSA keys on P-256, which browsers, phones
+/* Issues the certificates with OpenSSL. All keys are ECDSA keys on P-256, which browsers, phones
  * and Go accept. */
 #include "io/net/tls_issue.h"
 
@@ -112,16 +112,24 @@ static struct str take_text(struct arena *arena, BIO *bio)
     return text;
 }
 
-static bool write_pair(struct arena *arena, const X509 *cert, const EVP_PKEY *key,
-                       struct tls_pair *pair)
+/* Writes a certificate, followed by that of its issuer unless that is NULL. */
+static bool write_chain(struct arena *arena, const X509 *cert, const X509 *issuer, struct str *text)
 {
     BIO *bio = BIO_new(BIO_s_mem());
-    bool ok = bio && PEM_write_bio_X509(bio, cert);
+    const bool ok =
+        bio && PEM_write_bio_X509(bio, cert) && (!issuer || PEM_write_bio_X509(bio, issuer));
     if (ok)
-        pair->cert = take_text(arena, bio);
-    ok = ok && PEM_write_bio_PrivateKey(bio, key, NULL, NULL, 0, NULL, NULL);
+        *text = take_text(arena, bio);
+    BIO_free(bio);
+    return ok;
+}
+
+static bool write_key(struct arena *arena, const EVP_PKEY *key, struct str *text)
+{
+    BIO *bio = BIO_new(BIO_s_mem());
+    const bool ok = bio && PEM_write_bio_PrivateKey(bio, key, NULL, NULL, 0, NULL, NULL);
     if (ok)
-        pair->key = take_text(arena, bio);
+        *text = take_text(arena, bio);
     BIO_free(bio);
     return ok;
 }
@@ -134,34 +142,63 @@ static bool fail_in_openssl(struct err *err)
     return err_set(err, ERR_UNAVAILABLE, "failed to create a certificate: %s", reason);
 }
 
-bool tls_issue_ca(struct arena *arena, struct str_list names, struct tls_pair *ca, struct err *err)
+struct authority {
+    X509 *cert; /* NULL unless the key exists and belongs to a certificate. */
+    EVP_PKEY *key;
+};
+
+static void authority_deinit(struct authority *ca)
+{
+    X509_free(ca->cert);
+    EVP_PKEY_free(ca->key);
+}
+
+/* Creates an intermediate below `anchor`, or an anchor if that is NULL. The caller releases *ca,
+ * also after a failure. */
+static bool authority_create(struct authority *ca, const struct authority *anchor,
+                             const char *subject, const char *constraints)
+{
+    ca->key = EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256");
+    if (!ca->key)
+        return false;
+    X509 *cert = ca->cert =
+        certificate_new("CN", subject, ca->key, anchor ? anchor->cert : NULL, TLS_ISSUE_CA_DAYS);
+    const struct authority *issuer = anchor ? anchor : ca;
+    const char *basic = anchor ? "critical,CA:TRUE,pathlen:0" : "critical,CA:TRUE,pathlen:1";
+
+    /* The extended key usage keeps the CA from vouching for mail and programs. */
+    return cert && add_extension(cert, issuer->cert, NID_basic_constraints, basic) &&
+           add_extension(cert, issuer->cert, NID_key_usage, "critical,keyCertSign,cRLSign") &&
+           add_extension(cert, issuer->cert, NID_ext_key_usage, "serverAuth,clientAuth") &&
+           add_extension(cert, issuer->cert, NID_subject_key_identifier, "hash") &&
+           (!anchor || add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid")) &&
+           add_extension(cert, issuer->cert, NID_name_constraints, constraints) &&
+           X509_sign(cert, issuer->key, EVP_sha256());
+}
+
+bool tls_issue_ca(struct arena *arena, struct str_list names, struct str *anchor,
+                  struct tls_pair *ca, struct err *err)
 {
     /* The number tells a CA from the one that it replaces in a browser's list. */
     uint32_t number = 0;
-    const bool has_number = RAND_bytes((unsigned char *)&number, sizeof number) == 1;
-    const char *subject = arena_printf(arena, "tocsin CA %08x", number).p;
-    EVP_PKEY *key = has_number ? EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256") : NULL;
-    X509 *cert = key ? certificate_new("CN", subject, key, NULL, TLS_ISSUE_CA_DAYS) : NULL;
+    if (RAND_bytes((unsigned char *)&number, sizeof number) != 1)
+        return fail_in_openssl(err);
 
-    /* The extended key usage keeps the CA from vouching for mail and programs. */
-    const bool ok =
-        cert && add_extension(cert, cert, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
-        add_extension(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") &&
-        add_extension(cert, cert, NID_ext_key_usage, "serverAuth,clientAuth") &&
-        add_extension(cert, cert, NID_subject_key_identifier, "hash") &&
-        add_extension(cert, cert, NID_name_constraints, name_constraints(arena, names)) &&
-        X509_sign(cert, key, EVP_sha256()) && write_pair(arena, cert, key, ca);
-    X509_free(cert);
-    EVP_PKEY_free(key);
+    const char *constraints = name_constraints(arena, names);
+    const char *root_name = arena_printf(arena, "tocsin CA %08x", number).p;
+    const char *issuer_name = arena_printf(arena, "tocsin issuer %08x", number).p;
+    struct authority root = {}, issuer = {};
+    const bool ok = authority_create(&root, /*anchor=*/NULL, root_name, constraints) &&
+                    authority_create(&issuer, &root, issuer_name, constraints) &&
+                    write_chain(arena, root.cert, /*issuer=*/NULL, anchor) &&
+                    write_chain(arena, issuer.cert, /*issuer=*/NULL, &ca->cert) &&
+                    write_key(arena, issuer.key, &ca->key);
+    authority_deinit(&root);
+    authority_deinit(&issuer);
     return ok || fail_in_openssl(err);
 }
 
 /* ---- Signing with an existing CA ---- */
-
-struct authority {
-    X509 *cert; /* NULL unless the key could be read and belongs to a certificate. */
-    EVP_PKEY *key;
-};
 
 static BIO *reader_new(struct str text)
 {
@@ -182,12 +219,6 @@ static struct authority authority_read(const struct tls_pair *pair)
     BIO_free(certs);
     ERR_clear_error();
     return ca;
-}
-
-static void authority_deinit(struct authority *ca)
-{
-    X509_free(ca->cert);
-    EVP_PKEY_free(ca->key);
 }
 
 /* Returns a signed certificate, or NULL. It has no common name, because some clients would compare
@@ -233,7 +264,10 @@ static bool issue(struct arena *arena, const struct authority *ca, struct str_li
 {
     EVP_PKEY *key = EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256");
     X509 *cert = key ? sign(arena, ca, key, names) : NULL;
-    bool ok = (cert && write_pair(arena, cert, key, issued)) || fail_in_openssl(err);
+    const X509 *intermediate = X509_self_signed(ca->cert, 0) == 1 ? NULL : ca->cert;
+    bool ok = (cert && write_chain(arena, cert, intermediate, &issued->cert) &&
+               write_key(arena, key, &issued->key)) ||
+              fail_in_openssl(err);
     if (ok && ASN1_TIME_compare(X509_get0_notAfter(ca->cert), X509_get0_notAfter(cert)) < 0)
         ok = err_set(err, ERR_INVALID, "the CA would expire before the new certificate");
     ok = ok && check_names(arena, ca, key, names, err);
@@ -279,7 +313,22 @@ static struct str_list read_names(struct arena *arena, const X509 *cert)
     return (struct str_list){ names, count };
 }
 
-bool tls_issued_read(struct arena *arena, struct str text, const struct tls_pair *ca,
+/* Returns true if one of the certificates in a PEM text has signed cert. */
+static bool is_signed_by(X509 *cert, struct str anchors)
+{
+    char no_passphrase[] = "";
+    BIO *bio = reader_new(anchors);
+    bool is_signed = false;
+    X509 *anchor;
+    while (bio && !is_signed && (anchor = PEM_read_bio_X509(bio, NULL, NULL, no_passphrase))) {
+        is_signed = X509_verify(cert, X509_get0_pubkey(anchor)) == 1;
+        X509_free(anchor);
+    }
+    BIO_free(bio);
+    return is_signed;
+}
+
+bool tls_issued_read(struct arena *arena, struct str text, struct str anchors, struct str ca_key,
                      struct tls_issued_facts *facts, struct err *err)
 {
     char no_passphrase[] = "";
@@ -290,11 +339,20 @@ bool tls_issued_read(struct arena *arena, struct str text, const struct tls_pair
     if (!cert)
         return err_set(err, ERR_INVALID, "expected a certificate in PEM format");
 
-    struct authority authority = authority_read(ca);
-    *facts = (struct tls_issued_facts){ .names = read_names(arena, cert) };
-    facts->is_from_ca = authority.cert && X509_verify(cert, authority.key) == 1;
-    facts->ca_has_constraints =
-        facts->is_from_ca && X509_get_ext_by_NID(authority.cert, NID_name_constraints, -1) >= 0;
+    *facts =
+        (struct tls_issued_facts){ .names = read_names(arena, cert), .ca = { anchors, ca_key } };
+    struct authority authority = authority_read(&facts->ca);
+    const bool is_anchor = authority.cert != NULL;
+    if (!is_anchor) {
+        authority_deinit(&authority);
+        facts->ca.cert = text;
+        authority = authority_read(&facts->ca);
+    }
+
+    facts->is_from_ca = authority.cert && X509_verify(cert, authority.key) == 1 &&
+                        (is_anchor || is_signed_by(authority.cert, anchors));
+    facts->is_ca_limited = facts->is_from_ca && !is_anchor &&
+                           X509_get_ext_by_NID(authority.cert, NID_name_constraints, -1) >= 0;
     authority_deinit(&authority);
     X509_free(cert);
     ERR_clear_error();

@@ -134,7 +134,10 @@ def test_layout_that_cannot_be_edited_is_named(files, users):
 def is_valid(files, name, certificate="server.crt"):
     kind = "-verify_ip" if name[-1].isdigit() else "-verify_hostname"
     verify = ["openssl", "verify", "-purpose", "sslserver", "-CAfile", "ca.crt", kind, name]
-    return run([*verify, certificate], cwd=files / "secrets").returncode == 0
+    return (
+        run([*verify, "-untrusted", "server.crt", certificate], cwd=files / "secrets").returncode
+        == 0
+    )
 
 
 @pytest.mark.parametrize(
@@ -146,10 +149,19 @@ def is_valid(files, name, certificate="server.crt"):
     ],
 )
 def test_key_of_the_ca_signs_only_for_the_cluster(tmp_path, replicas, permitted, foreign):
-    init(tmp_path, replicas)
-    sign = (
-        "openssl req -x509 -key server.key -CA ca.crt -CAkey ../admin/ca.key -out x.crt -subj /O=x"
-    )
+    """Java and Android ignore the constraints of an anchor, so it is replaced by a copy without."""
+    secrets = init(tmp_path, replicas) / "secrets"
+    _, issuer = (secrets / "server.crt").read_text().split("-----END CERTIFICATE-----\n", 1)
+    (secrets / "issuer.crt").write_text(issuer)
+    (secrets / "bare.cnf").write_text("basicConstraints=CA:TRUE\nauthorityKeyIdentifier=none\n")
+    for arguments in (
+        "x509 -in ca.crt -noout -pubkey -out ca.pub",
+        "x509 -in ca.crt -clrext -extfile bare.cnf -key server.key -force_pubkey ca.pub -out bare.crt",
+    ):
+        assert run(["openssl", *arguments.split()], cwd=secrets).returncode == 0
+    (secrets / "bare.crt").replace(secrets / "ca.crt")
+
+    sign = "openssl req -x509 -key server.key -CA issuer.crt -CAkey ../admin/ca.key -out x.crt -subj /O=x"
     for name in [permitted, *foreign]:
         signed = run([*sign.split(), "-addext", "subjectAltName=" + name], cwd=tmp_path / "secrets")
         assert signed.returncode == 0, signed
@@ -172,17 +184,17 @@ def test_renewal_adds_names_of_the_domain_and_others_need_a_new_ca(files):
     assert "--new-ca" in refusal(files, "cert", "renew", files)
     ctl("cert", "renew", files, "--new-ca", "--add-name=e.example.net")
     assert ca not in (files / "secrets/ca.crt").read_text()
-    ctl("cert", "renew", files)
+    assert run([TOCSINCTL, "cert", "renew", files]).stderr == ""
     assert all(is_valid(files, name) for name in ("d.example.org", "e.example.net", "10.0.0.2"))
 
 
 @pytest.mark.parametrize("days, code, message", [(3650, 0, "any site"), (700, 1, "would expire")])
-def test_renewal_reports_a_ca_without_constraints_or_near_its_end(files, days, code, message):
+def test_renewal_reports_the_key_of_an_anchor_or_a_ca_near_its_end(files, days, code, message):
     """The certificate of another CA precedes the right one in ca.crt."""
     other = (files / "secrets/ca.crt").read_text()
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc "
     for arguments in (
-        f"-subj /CN=old -days {days} -keyout ../admin/ca.key -out ca.crt",
+        f"-subj /CN=old -days {days} -keyout ../admin/ca.key -out ca.crt -addext nameConstraints=permitted;DNS:a",
         "-subj /CN=x -CA ca.crt -CAkey ../admin/ca.key -keyout server.key -out server.crt -addext subjectAltName=DNS:a",
     ):
         assert run((request + arguments).split(), cwd=files / "secrets").returncode == 0
@@ -193,6 +205,7 @@ def test_renewal_reports_a_ca_without_constraints_or_near_its_end(files, days, c
     assert is_valid(files, "a")
 
 
-def test_renewal_does_not_overwrite_the_certificate_of_another_ca(files, tmp_path):
-    shutil.copy(init(tmp_path / "other") / "secrets/server.crt", files / "secrets")
+@pytest.mark.parametrize("name", ["server.crt", "ca.crt"])
+def test_renewal_does_not_overwrite_the_certificate_of_another_ca(files, tmp_path, name):
+    shutil.copy(init(tmp_path / "other") / "secrets" / name, files / "secrets")
     assert "not signed with admin/ca.key" in refusal(files, "cert", "renew", files)

@@ -106,7 +106,8 @@ def test_names_reach_the_jobs_the_flags_and_the_certificate(tmp_path):
     assert "PEER=a.example.org:9094,10.0.0.2:9094,host.example.com:9094\n" in flags
     assert "EXTERNAL_URL=https://alerts:9090\n" in flags
 
-    verify = ["openssl", "verify", "-x509_strict", "-CAfile", "ca.crt", "-purpose"]
+    verify = ["openssl", "verify", "-x509_strict", "-CAfile", "ca.crt"]
+    verify += ["-untrusted", "server.crt", "-purpose"]
     for *check, is_valid in (
         ("sslserver", "-verify_hostname", "a.example.org", True),
         ("sslserver", "-verify_ip", "10.0.0.2", True),

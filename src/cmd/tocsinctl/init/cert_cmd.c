@@ -44,16 +44,15 @@ static bool collect_names(struct ctl *ctl, struct str_list old, struct str_list 
 
 static bool renew(struct ctl *ctl, const struct renew_flags *flags, struct str_list *names)
 {
-    struct str old_cert;
-    struct tls_pair ca = {}, issued;
+    struct str old_cert, anchors = {}, ca_key = {};
     struct tls_issued_facts old;
     if (!init_directory_read(ctl, flags->directory, "secrets/server.crt", &old_cert))
         return false;
     if (!flags->new_ca &&
-        (!init_directory_read(ctl, flags->directory, "secrets/ca.crt", &ca.cert) ||
-         !init_directory_read(ctl, flags->directory, "admin/ca.key", &ca.key)))
+        (!init_directory_read(ctl, flags->directory, "secrets/ca.crt", &anchors) ||
+         !init_directory_read(ctl, flags->directory, "admin/ca.key", &ca_key)))
         return err_add_hint(&ctl->err, NEW_CA_HINT);
-    if (!tls_issued_read(ctl->arena, old_cert, &ca, &old, &ctl->err))
+    if (!tls_issued_read(ctl->arena, old_cert, anchors, ca_key, &old, &ctl->err))
         return err_wrap(&ctl->err, "secrets/server.crt");
     if (!flags->new_ca && !old.is_from_ca)
         return ctl_reject(
@@ -63,15 +62,17 @@ static bool renew(struct ctl *ctl, const struct renew_flags *flags, struct str_l
         return false;
 
     struct init_files files = { .n = 0 };
+    struct tls_pair ca = old.ca, issued;
     if (flags->new_ca) {
-        if (!tls_issue_ca(ctl->arena, *names, &ca, &ctl->err))
+        if (!tls_issue_ca(ctl->arena, *names, &anchors, &ca, &ctl->err))
             return false;
         init_files_add(&files, "admin/", 0700, STR_EMPTY);
         init_files_add(&files, "admin/.gitignore", 0600, STR("*\n"));
         init_files_add(&files, "admin/ca.key", 0600, ca.key);
-        init_files_add(&files, "secrets/ca.crt", 0600, ca.cert);
-    } else if (!old.ca_has_constraints) {
-        ctl_warn(ctl, STR("the CA can sign for any site. " NEW_CA_HINT));
+        init_files_add(&files, "secrets/ca.crt", 0600, anchors);
+    } else if (!old.is_ca_limited) {
+        ctl_warn(ctl,
+                 STR("the CA can sign for any site, at least for Java and Android. " NEW_CA_HINT));
     }
     if (!tls_issue(ctl->arena, &ca, *names, &issued, &ctl->err))
         return err_add_hint(&ctl->err, ctl->err.code == ERR_INVALID ? NEW_CA_HINT : nullptr);

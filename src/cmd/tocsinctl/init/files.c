@@ -218,9 +218,9 @@ bool init_files_create(struct ctl *ctl, const struct init_cluster *cluster, stru
 
     const struct str token = ctl_generate_token(arena);
     const struct str password = init_password(arena);
-    struct str hash;
+    struct str hash, anchor;
     struct tls_pair ca, tls;
-    if (!tls_issue_ca(arena, unique, &ca, &ctl->err) ||
+    if (!tls_issue_ca(arena, unique, &anchor, &ca, &ctl->err) ||
         !tls_issue(arena, &ca, unique, &tls, &ctl->err) ||
         !bcrypt_hash(arena, password, &hash, &ctl->err))
         return false;
@@ -231,7 +231,7 @@ bool init_files_create(struct ctl *ctl, const struct init_cluster *cluster, stru
     init_files_add(files, "secrets/.gitignore", 0600, STR("*\n"));
     init_files_add(files, "secrets/gossip.keys", 0600,
                    with_line_break(arena, random_text(arena, GOSSIP_KEY_BYTES, BASE64_STD)));
-    init_files_add(files, "secrets/ca.crt", 0600, ca.cert);
+    init_files_add(files, "secrets/ca.crt", 0600, anchor);
     init_files_add(files, "secrets/server.crt", 0600, tls.cert);
     init_files_add(files, "secrets/server.key", 0600, tls.key);
     init_files_add(files, "secrets/scrape-token", 0600, with_line_break(arena, token));
