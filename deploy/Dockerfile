@@ -11,7 +11,7 @@ COPY dev ./
 COPY tools/dev tools/dev
 # The result bundles libraries of the base image, which may lack security updates.
 RUN apt-get update -qq && apt-get upgrade -y -qq && ./dev setup build \
-    && apt-get install -y -qq --no-install-recommends busybox
+    && apt-get install -y -qq --no-install-recommends busybox tzdata-legacy
 COPY . .
 ARG REVISION=unknown
 RUN cmake -S . -B build/image -G Ninja -DBUILD_TESTING=OFF -DTOCSIN_UI=ON -DTOCSIN_COMMIT=$REVISION \

@@ -11,8 +11,8 @@ make_release() {
         cp build/debian-13/build/dist/* "${1:-build/dist}"
         exit
     fi
-    setup_build "${quick_packages[@]}" "${release_packages[@]}"
-    python3 tools/check_updates.py --installed "${libraries[@]}" busybox ca-certificates tzdata
+    setup_build "${quick_packages[@]}" "${release_packages[@]}" tzdata-legacy
+    python3 tools/check_updates.py --installed "${libraries[@]}" busybox ca-certificates tzdata tzdata-legacy
     setup_python
     local preset presets=(dist-native)
     if [ "$(dpkg --print-architecture)" != arm64 ]; then

@@ -104,6 +104,7 @@ def test_checksums_match_and_each_archive_has_a_package():
         fields = output_of("dpkg-deb", "-f", *artifacts("deb", f"_{architecture}.deb"))
         assert f"Architecture: {architecture}\n" in fields, fields
         assert "\nDepends: tzdata, ca-certificates\n" in fields, fields
+        assert "\nRecommends: procps, tzdata-legacy\n" in fields, fields
 
 
 def test_debian_package_contains_the_expected_files():
@@ -542,6 +543,8 @@ def test_image_layer_works_as_a_root(name_server):
     system = System(scratch())
     _, layer = read_image(*artifacts("image", f"{NATIVE}.oci.tar"))
     subprocess.run(["tar", "-xzC", system.root], input=layer, check=True)
+    for zone in ("US/Eastern", "CET", "Asia/Calcutta"):
+        assert Path(system.root, "usr/share/zoneinfo", zone).read_bytes().startswith(b"TZif")
     check_alerting(system, "/usr/bin/tocsin", name_server)
 
 
