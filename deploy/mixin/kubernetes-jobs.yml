@@ -13,11 +13,12 @@ scrape_configs:
     namespaces: {names: [default]}
     selectors: [{role: endpointslice, label: kubernetes.io/service-name=kubernetes}]
 
-# Many distributions give the kubelet a self-signed certificate, so it is not verified. A request
-# through the API server would need the permission nodes/proxy, which also runs commands in pods.
+# Many distributions give the kubelet a self-signed certificate, so it is not verified. The token
+# must therefore belong to an account that has only the permission nodes/metrics. A request through
+# the API server would need nodes/proxy, which also runs commands in pods.
 - job_name: kubelet
   scheme: https
-  authorization: {credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token}
+  authorization: {credentials_file: /run/kubelet/token}
   tls_config: {insecure_skip_verify: true}
   kubernetes_sd_configs: [{role: node}]
   relabel_configs:
@@ -26,7 +27,7 @@ scrape_configs:
 - job_name: cadvisor
   scheme: https
   metrics_path: /metrics/cadvisor
-  authorization: {credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token}
+  authorization: {credentials_file: /run/kubelet/token}
   tls_config: {insecure_skip_verify: true}
   # cAdvisor sets its own timestamps. Without this, a removed container is visible for five minutes.
   track_timestamps_staleness: true

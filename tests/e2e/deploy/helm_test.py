@@ -227,12 +227,27 @@ def test_helm_warns_of_the_rollback_of_a_volume_size():
     assert f"--namespace ops statefulset {' '.join(names)} --cascade=orphan" in out, err
 
 
-def test_helm_discovery_role_is_bound_in_the_release_namespace():
+@pytest.mark.parametrize("account", ["t-tocsin", "t-tocsin-kubelet"])
+def test_helm_roles_are_bound_in_the_release_namespace(account):
     documents = rendered("default", "--namespace=ops")
-    binding = only(documents, "ClusterRoleBinding")
-    account = only(documents, "ServiceAccount")["metadata"]["name"]
-    assert binding["subjects"] == [{"kind": "ServiceAccount", "name": account, "namespace": "ops"}]
-    assert binding["roleRef"]["name"] == only(documents, "ClusterRole")["metadata"]["name"]
+    subjects = [{"kind": "ServiceAccount", "name": account, "namespace": "ops"}]
+    (binding,) = (d for d in documents if d.get("subjects") == subjects)
+    assert only(documents, "ServiceAccount", account)
+    rules = only(documents, "ClusterRole", binding["roleRef"]["name"])["rules"]
+    only_metrics = [{"apiGroups": [""], "resources": ["nodes/metrics"], "verbs": ["get"]}]
+    assert (rules == only_metrics) == account.endswith("kubelet")
+
+
+def test_helm_sends_unverified_targets_only_the_token_for_metrics():
+    documents = rendered("default")
+    pod = only(documents, "StatefulSet")["spec"]["template"]["spec"]
+    files = mounted_files(documents, pod)
+    unverified = {
+        name: files.get(job["authorization"]["credentials_file"])
+        for name, job in jobs_of(config_of(documents)).items()
+        if job.get("tls_config", {}).get("insecure_skip_verify")
+    }
+    assert unverified == {"kubelet": "t-tocsin-kubelet", "cadvisor": "t-tocsin-kubelet"}
 
 
 def test_kubernetes_alerts_fire_only_above_their_thresholds():
@@ -241,15 +256,21 @@ def test_kubernetes_alerts_fire_only_above_their_thresholds():
 
 
 def mounted_files(documents, pod):
-    """Returns the files that a pod gets from config maps and secrets, by path."""
+    """Returns the files that a pod gets from config maps and secrets, by path. The token of a
+    service account is its name.
+    """
     files = {}
     mounts = {m["name"]: m["mountPath"] for m in pod["containers"][0].get("volumeMounts", [])}
     for volume in pod.get("volumes", []):
         if "configMap" in volume:
             data = only(documents, "ConfigMap", volume["configMap"]["name"])["data"]
+        elif "data" in (secret := only(documents, "Secret", volume["secret"]["secretName"])):
+            data = {name: base64.b64decode(text).decode() for name, text in secret["data"].items()}
         else:
-            data = only(documents, "Secret", volume["secret"]["secretName"])["data"]
-            data = {name: base64.b64decode(text).decode() for name, text in data.items()}
+            assert secret["type"] == "kubernetes.io/service-account-token"
+            data = {
+                "token": secret["metadata"]["annotations"]["kubernetes.io/service-account.name"]
+            }
         files.update({f"{mounts[volume['name']]}/{name}": text for name, text in data.items()})
     return files
 
@@ -332,7 +353,8 @@ def test_helm_roles_use_the_token_of_an_existing_secret():
         f"--set=keysSecret=mine,keysSecretTokenSha256={digest}",
         "--set=webConfig.access_control.tokens[0].name=grafana",
     )
-    web = yaml.safe_load(base64.b64decode(only(documents, "Secret")["data"]["web.yml"]))
+    (secret,) = (d for d in documents if d["kind"] == "Secret" and "data" in d)
+    web = yaml.safe_load(base64.b64decode(secret["data"]["web.yml"]))
     assert web["access_control"]["tokens"] == [
         {"name": "grafana"},
         {"name": "tocsin-chart", "sha256": digest, "roles": ["read"]},
@@ -482,7 +504,9 @@ def test_helm_pod_settings_reach_the_pods_that_need_them():
         "extraVolumeMounts": [{"name": n, "mountPath": "/mnt/" + n} for n in ("claim", "map")],
     }
     documents = all_documents(*set_json(values))
-    assert only(documents, "ServiceAccount")["metadata"]["annotations"] == {"role": "alerts"}
+    assert only(documents, "ServiceAccount", "t-tocsin")["metadata"]["annotations"] == {
+        "role": "alerts"
+    }
     sets = [only(documents, "StatefulSet", name)["spec"] for name in ("t-tocsin", "t-tocsin-query")]
     server, query = (one["template"] for one in sets)
     check, test = only(documents, "Job")["spec"]["template"], only(documents, "Pod")

@@ -109,6 +109,9 @@ spec:
         - { name: keys, mountPath: /run/keys, readOnly: true }
         - { name: web, mountPath: /run/web, readOnly: true }
         - { name: data, mountPath: /data }
+        {{- if $discovery }}
+        - { name: kubelet, mountPath: /run/kubelet, readOnly: true }
+        {{- end }}
         {{- if $.Values.bucket.config }}
         - { name: bucket, mountPath: /run/bucket, readOnly: true }
         {{- end }}
@@ -120,6 +123,10 @@ spec:
         secret: { secretName: {{ include "tocsin.keys" $ }}, defaultMode: 288 }
       - name: web
         secret: { secretName: {{ include "tocsin.webSecret" $ }}, defaultMode: 288 }
+      {{- if $discovery }}
+      - name: kubelet
+        secret: { secretName: {{ $name }}-kubelet, defaultMode: 288 }
+      {{- end }}
       {{- if $.Values.bucket.config }}
       - name: bucket
         secret: { secretName: {{ $name }}-bucket, defaultMode: 288 }
