@@ -84,13 +84,13 @@ struct attempt_state {
     struct smtp_job smtp_job; /* The job of the request, with render_email() as its callback. */
     int64_t step_began_us;    /* On the CPU clock of the thread. */
     uint32_t requests;
-    uint64_t ticket;        /* See struct request_turn. */
-    struct loop_timer turn; /* Starts a request that waits for its turn. */
+    uint64_t ticket;           /* See struct request_turn. */
+    struct loop_timer turn;    /* Starts a request that waits for its turn. */
     bool uses_request_timeout; /* The request's timeout_ms ends before the deadline. */
     bool in_call;              /* A request waits for its turn or its response. */
-    bool may_have_arrived;  /* A request was sent, and the receiver has not refused it. */
-    bool is_ambiguous;      /* See struct notify_result. */
-    bool withdrawn;         /* No further request may follow the one that was sent. */
+    bool may_have_arrived;     /* A request was sent, and the receiver has not refused it. */
+    bool is_ambiguous;         /* See struct notify_result. */
+    bool withdrawn;            /* No further request may follow the one that was sent. */
     struct str style_error; /* Why the actionable message failed, if the default one replaced it. */
     struct str logged_fault;    /* send.fault_error for the log, if that lacks a quotation. */
     struct str token_quotation; /* It belongs to the error of the last request. */

@@ -8,7 +8,7 @@
 static constexpr int64_t period_ms = 60'000;
 static constexpr uint64_t gap_ms_max = 250;
 
-/* An open request may still be refused, so a request beyond the limit then tries again this soon. */
+/* While an open request may still be refused, one beyond the limit tries again this soon. */
 static constexpr int64_t recheck_ms = 5'000;
 
 struct counted_request {

@@ -130,8 +130,8 @@ struct http_call {
     /* Secrets in the body or headers. Like credentials, they are masked if an error response quotes
      * them. A call that has one fails at a redirect to another host. */
     struct str secrets[2];
-    bool secret_body;         /* The call fails at a redirect that takes its body to another host. */
-    bool follows_moves;       /* A move within the host (301, some 302) keeps method and body. */
+    bool secret_body;   /* The call fails at a redirect that takes its body to another host. */
+    bool follows_moves; /* A move within the host (301, some 302) keeps method and body. */
     bool follows_stale_token; /* The call repeats one that ended with token_was_stale. */
     bool lists_credentials;   /* Fill in http_result.credentials. */
 

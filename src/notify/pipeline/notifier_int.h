@@ -173,7 +173,7 @@ struct delivery {
     struct delivery_attempt attempt;
     mono_ms retry_at; /* The end of the backoff after a failure. */
     uint32_t backoffs;
-    mono_ms ambiguous_until; /* No attempt starts before. It is 0 before an ambiguous result. */
+    mono_ms ambiguous_until;    /* No attempt starts before. It is 0 before an ambiguous result. */
     mono_ms skips_refused_from; /* See refusals.c. It is MONO_NEVER before the first refusal. */
 
     struct integration_load *load;

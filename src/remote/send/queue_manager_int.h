@@ -145,7 +145,7 @@ struct queue_probing {
         struct later_samples *finder; /* NULL unless it was used recently. */
         mono_ms used_at;
         uint64_t accepted_window; /* The last window of which a probe was accepted, or 0. */
-        bool has_given_up; /* A request was given up or halved. */
+        bool has_given_up;        /* A request was given up or halved. */
         mono_ms given_up_at;
     } of[REFUSAL_NONE];
 

@@ -78,7 +78,9 @@ def test_receiver_test_fails_at_a_login_page(tmp_path, status, page, code):
 
 
 def send_test(directory, receivers):
-    (directory / "a.yml").write_text(f"route: {{receiver: r}}\nreceivers: [{{name: r, {receivers}}}]")
+    (directory / "a.yml").write_text(
+        f"route: {{receiver: r}}\nreceivers: [{{name: r, {receivers}}}]"
+    )
     return run([TOCSINCTL, "receiver", "test", "r", "--config.file=a.yml", "--send"], cwd=directory)
 
 
