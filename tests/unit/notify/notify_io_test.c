@@ -519,7 +519,7 @@ static void request_beyond_the_limit_is_not_sent(void **state)
     (void)state;
     configure(RECEIVER_WEBHOOK, "url: http://SERVER/\nmax_requests_per_minute: 1");
     const struct attempt *first = start_attempt();
-    send_response(accept_json_request(), "503 Unavailable", "");
+    send_response(accept_json_request(), "200 OK", "");
     await_result(first);
 
     const struct attempt *second = start_attempt();
@@ -528,6 +528,22 @@ static void request_beyond_the_limit_is_not_sent(void **state)
     assert_int_equal(second->outcome, SEND_RETRY);
     assert_int_equal(second->requests, 0);
     assert_in_range(second->retry_after_ms, 1, 60000);
+}
+
+/* The cancelled request gives its share of the limit to the third one. */
+static void request_that_waits_for_its_turn_can_be_cancelled(void **)
+{
+    configure(RECEIVER_WEBHOOK, "url: http://SERVER/\nmax_requests_per_minute: 2");
+    (void)start_attempt();
+    const struct attempt *second = start_attempt();
+    notify_io_cancel(fixture.driver, second->id);
+    assert_true(second->finished);
+
+    const struct attempt *third = start_attempt();
+    (void)accept_json_request();
+    send_response(accept_json_request(), "200 OK", "");
+    await_result(third);
+    assert_int_equal(third->outcome, SEND_DONE);
 }
 
 /* WeChat first requests a token, and then sends the message with it. */
@@ -744,6 +760,7 @@ int main(void)
         TEST(only_a_plain_text_body_has_a_substitute),
         TEST(rejections_of_a_message_and_its_substitute_are_private),
         TEST(request_beyond_the_limit_is_not_sent),
+        TEST(request_that_waits_for_its_turn_can_be_cancelled),
         TEST(success_regex_overrides_a_redirect),
         TEST(native_integration_fails_if_a_redirect_drops_its_body),
         TEST(success_regex_matches_late_in_a_long_response),
