@@ -171,7 +171,7 @@ def renew_certificate(replicas, workstation):
 
     old, pids = zip(*map(served, replicas))
     workstation.shell(commands("guides/secure.md", "cert renew"))
-    new = workstation.shell("cat monitoring/secrets/server.crt")
+    new = workstation.shell("openssl x509 -in monitoring/secrets/server.crt")
     assert new not in old
     assert [served(replica) for replica in replicas] == [(new, pid) for pid in pids]
 
