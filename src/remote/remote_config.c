@@ -46,8 +46,8 @@ static const struct bind queue_fields[] = {
     QUEUE_TIME(min_backoff, "Backoff after the first retryable failure.", .fallback = "30ms"),
     QUEUE_TIME(max_backoff, "Upper limit of the backoff.", .fallback = "5s"),
     BIND_TRISTATE(struct remote_queue_config, retry_on_http_429, "retry_on_http_429",
-                  "Retry requests that get status 429. If unset, they are retried until fresh "
-                  "samples have waited for ten minutes."),
+                  "Retry requests that get status 429. If unset, a limit that stays below the "
+                  "load costs the oldest samples."),
     QUEUE_TIME(sample_age_limit, "Samples older than this are dropped; 0 disables the limit."),
     BIND_STRS(struct remote_queue_config, shard_by_labels, "shard_by_labels",
               "Labels whose values choose the shard of a series.",
