@@ -92,7 +92,7 @@ paths:
                       at: {$ref: "#/components/schemas/Time"}
                   nextNotificationAt:
                     $ref: "#/components/schemas/Time"
-                    description: An estimate, if the alerts keep firing and nobody acts. Absent if they are muted or in more than 500 groups.
+                    description: An estimate, if the alerts keep firing and nobody acts. Absent if they are inhibited, or if their groups have tens of thousands of alerts.
                   truncated: {type: boolean, description: The selection was too large to examine completely.}
         "400": {$ref: "#/components/responses/Error"}
 

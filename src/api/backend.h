@@ -15,7 +15,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "config/config.h"
-#include "dispatch/dispatch.h"
+#include "dispatch/forecast.h"
 #include "report/reporter.h"
 #include "silence/silence.h"
 
@@ -97,9 +97,8 @@ struct api_node { /* The status of one replica. */
 struct api_nflog_entry { /* The notification log entry for one integration of a group. */
     struct str key, integration;
     struct last_attempt last; /* out */
-    wall_ms logged_at;        /* out: the time of the last notification, or 0. */
-    bool has_alert;           /* out: the last notification included the alert as firing. */
-    bool is_unresolved;       /* out: only an earlier one did, and no resolution has followed. */
+    bool has_alert;           /* out: the last notification lists the alert, which has not ended. */
+    bool is_open;             /* out: the alert is owed a resolution there. */
 };
 struct api_alert_route { /* One alert on one of its matching routes. */
     uint64_t alert;      /* labels_nflog_hash() */
@@ -134,7 +133,7 @@ struct api_silence_op {
     bool is_unsaved; /* The silence was changed, but the change is not on the disk. */
 };
 
-/* The inputs and results of API_DELIVERIES. Each of its three questions is optional. */
+/* The inputs and results of API_DELIVERIES. Each of its questions is optional. */
 struct api_deliveries_op {
     const uint64_t *incident_alerts; /* See reporter_read_incident(). */
     size_t incident_alerts_count;
@@ -145,6 +144,9 @@ struct api_deliveries_op {
 
     struct api_alert_route **alert_routes; /* The backend fills in their results. */
     size_t alert_routes_count;
+
+    struct dispatch_forecast *forecasts; /* Likewise. */
+    size_t forecasts_count;
 };
 
 /* This replica and all live or failed peers, sorted by name. */

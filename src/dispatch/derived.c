@@ -37,22 +37,23 @@ static struct alert_route state_of(const struct dispatch *dispatcher, const stru
     return alert_reports_route(slot->reports, dispatcher->wall, group->route->state_id);
 }
 
-static bool is_acknowledged(struct dispatch *dispatcher, const struct alert_slot *slot)
+static bool is_acknowledged(const struct dispatch *dispatcher, const struct alert_slot *slot,
+                            struct wire_time at)
 {
-    return ack_index_find_slot(silencer_acks(dispatcher->silencer), slot, dispatcher->wall) != NULL;
+    return ack_index_find_slot(silencer_acks(dispatcher->silencer), slot, at) != NULL;
 }
 
-/* Returns when an alert reaches the step of a route, or 0 if its timer is not running. After a
+/* Returns when an alert reaches a step of a route, or 0 if its timer is not running. After a
  * postponement, the timer continues from the last step that was reached. */
-static wall_ms step_due_at(const struct route *route, struct alert_route state)
+static wall_ms step_due_at(const struct route *route, uint32_t step, struct alert_route state)
 {
-    if (route->step < state.postponed_step)
+    if (step < state.postponed_step)
         return state.steps.closed_at;
     if (!alert_period_is_open(state.steps))
         return 0;
     const int64_t reached_ms =
         state.postponed_step > 1 ? route->steps_after_ms[state.postponed_step - 2] : 0;
-    return state.steps.began_at + route->step_after_ms - reached_ms;
+    return state.steps.began_at + route->steps_after_ms[step - 1] - reached_ms;
 }
 
 /* Returns the group of a member's owner, which may be NULL, and otherwise the group itself. */
@@ -79,7 +80,8 @@ static wall_ms due_at(const struct dispatch *dispatcher, const struct group *gro
         (route->kind == ROUTE_FALLBACK && !group->failing_since))
         return 0;
 
-    const wall_ms step = route->step ? step_due_at(route, state_of(dispatcher, group, slot)) : 0;
+    const wall_ms step =
+        route->step ? step_due_at(route, route->step, state_of(dispatcher, group, slot)) : 0;
     if (route->step && step == 0)
         return 0;
     return route->kind == ROUTE_FALLBACK
@@ -102,13 +104,32 @@ static void flush_at(struct dispatch *dispatcher, struct group *group, wall_ms d
         mono_add(dispatcher->now, max_i64(wait_ms, group->batch_until.ms - dispatcher->now.ms)));
 }
 
+bool dispatch_derived_selects_at(const struct dispatch *dispatcher, const struct group *group,
+                                 const struct alert_slot *slot, struct wire_time at)
+{
+    const wall_ms due = due_at(dispatcher, group, slot);
+    const bool is_stopped_by_ack = group->route->step || group->route->kind == ROUTE_MEMBER;
+    return due != 0 && due <= wire_time_to_ms(at) &&
+           !(is_stopped_by_ack && is_acknowledged(dispatcher, slot, at));
+}
+
 bool dispatch_derived_select(void *arg, void *owner, const struct alert_slot *slot)
 {
-    struct dispatch *dispatcher = arg;
+    const struct dispatch *dispatcher = arg;
     const struct group *group = owner;
-    const bool is_stopped_by_ack = group->route->step || group->route->kind == ROUTE_MEMBER;
-    return !group->is_off_duty && has_passed(dispatcher, due_at(dispatcher, group, slot)) &&
-           !(is_stopped_by_ack && is_acknowledged(dispatcher, slot));
+    return !group->is_off_duty &&
+           dispatch_derived_selects_at(dispatcher, group, slot, dispatcher->wall);
+}
+
+wall_ms dispatch_derived_flush_due(const struct dispatch *dispatcher, const struct group *group,
+                                   const struct alert_slot *slot)
+{
+    const wall_ms due = due_at(dispatcher, group, slot);
+    if (!due)
+        return 0;
+    const struct group *role = role_of(dispatcher, group);
+    const int64_t batch_ms = role ? role->batch_until.ms - dispatcher->now.ms : 0;
+    return max_i64(due, wire_time_to_ms(dispatcher->wall) + max_i64(batch_ms, 0));
 }
 
 wall_ms dispatch_derived_due(const struct dispatch *dispatcher, const struct route *route,
@@ -136,7 +157,7 @@ static void start_timers(struct dispatch *dispatcher, const struct group *group)
         struct alert_slot *slot = alerts[i].slot;
         if (alerts[i].muted || alert_slot_state(slot, dispatcher->wall) != ALERT_FIRING ||
             (state_of(dispatcher, group, slot).postponed_step &&
-             is_acknowledged(dispatcher, slot)) ||
+             is_acknowledged(dispatcher, slot, dispatcher->wall)) ||
             !dispatch_group_report(dispatcher, group, slot,
                                    (struct alert_event){ .kind = ALERT_STEPS_STARTED }))
             continue;
@@ -150,6 +171,27 @@ static void start_timers(struct dispatch *dispatcher, const struct group *group)
                 dispatch_derived_alert_updated(dispatcher, step, slot, /*is_new=*/true);
         }
     }
+}
+
+void dispatch_derived_foresee_steps(const struct dispatch *dispatcher, const struct group *group,
+                                    struct wire_time at, struct notify_alert *alert)
+{
+    const struct route *route = route_role(group->route);
+    if (route->kind != ROUTE_CONFIGURED || route->steps_count == 0 ||
+        is_acknowledged(dispatcher, alert->slot, at))
+        return;
+
+    /* A step that falls due before then is sent earlier than this flush, unless it is postponed. */
+    const struct alert_route state = state_of(dispatcher, group, alert->slot);
+    bool resumes = state.postponed_step && !alert_period_is_open(state.steps);
+    for (uint32_t step = 1; !resumes && step <= route->steps_count; step++) {
+        const wall_ms due = step_due_at(route, step, state);
+        resumes = due > wire_time_to_ms(dispatcher->wall) && due <= wire_time_to_ms(at);
+    }
+    if (resumes)
+        alert->reopened_at = wire_time_to_ms(at);
+    else if (!alert_period_is_open(state.steps) && alert->slot->reports->incident.period.closed_at)
+        alert->reopened_at = max_i64(alert->reopened_at, alert->slot->began_at);
 }
 
 /* Postpones the step of a group for the alerts that have just reached it and were left out. */
@@ -168,8 +210,9 @@ static void postpone_step(struct dispatch *dispatcher, const struct group *group
                                            .step = group->route->step };
         const bool has_fallen_due = event.time > since && event.time <= group->checked_at;
         const bool is_held_back =
-            group->muted_by_count || (alerts[i].muted && (slot->mark == ALERT_SUPPRESSED ||
-                                                          is_acknowledged(dispatcher, slot)));
+            group->muted_by_count ||
+            (alerts[i].muted && (slot->mark == ALERT_SUPPRESSED ||
+                                 is_acknowledged(dispatcher, slot, dispatcher->wall)));
         if (is_held_back && has_fallen_due &&
             event.step >= state_of(dispatcher, group, slot).postponed_step &&
             !notify_flush_was_notified(flush, slot) &&
@@ -180,29 +223,33 @@ static void postpone_step(struct dispatch *dispatcher, const struct group *group
 
 /* ---- Rotations ---- */
 
-/* Decides whether a member is on duty for the flush that is starting. */
-static void start_member_flush(struct dispatch *dispatcher, struct group *group,
-                               struct notify_alert *alerts, size_t n)
+struct duty dispatch_derived_duty_at(const struct dispatch *dispatcher, const struct group *group,
+                                     wall_ms at)
 {
     const struct route *route = group->route;
+    if (route->kind != ROUTE_MEMBER)
+        return (struct duty){};
     const struct override_list *overrides = silence_store_overrides(dispatcher->silences);
     const struct roster roster = { route->owner->receiver, route->owner->rotation, overrides->v,
                                    overrides->n };
-    const struct shift shift = roster_shift_at(&roster, group->checked_at);
-    group->is_off_duty = !str_eq(shift.member, route->receiver);
+    const struct shift shift = roster_shift_at(&roster, at);
+    if (str_eq(shift.member, route->receiver))
+        return (struct duty){ .since = roster_on_duty_since(&roster, shift), .until = shift.until };
+    return (struct duty){
+        .is_off = true,
+        .is_next = str_eq(roster_shift_at(&roster, shift.until).member, route->receiver),
+        .until = shift.until,
+    };
+}
 
-    /* The flushes of two members can fall on both sides of a hand-over, and both be muted. */
-    if (group->is_off_duty) {
-        if (str_eq(roster_shift_at(&roster, shift.until).member, route->receiver))
-            flush_at(dispatcher, group, shift.until);
-        return;
-    }
-
-    /* A member that returns to duty is notified again of what it got in an earlier shift. */
-    const wall_ms since = roster_on_duty_since(&roster, shift);
-    for (size_t i = 0; i < n; i++)
-        if (alerts[i].slot->began_at < since)
-            alerts[i].reopened_at = max_i64(alerts[i].reopened_at, since);
+void dispatch_derived_reopen(const struct dispatch *dispatcher, const struct group *group,
+                             struct duty duty, struct notify_alert *alert)
+{
+    const struct alert_route state = state_of(dispatcher, group, alert->slot);
+    if (group->route->step && state.steps.closed_at && !state.postponed_step)
+        alert->reopened_at = min_i64(state.steps.began_at, alert->slot->began_at);
+    if (alert->slot->began_at < duty.since)
+        alert->reopened_at = max_i64(alert->reopened_at, duty.since);
 }
 
 void dispatch_derived_complete_spec(const struct dispatch *dispatcher, const struct group *group,
@@ -248,16 +295,16 @@ void dispatch_derived_alert_updated(struct dispatch *dispatcher, struct group *g
 void dispatch_derived_flush_started(struct dispatch *dispatcher, struct group *group,
                                     struct notify_alert *alerts, size_t n)
 {
-    for (size_t i = 0; i < n; i++) {
-        /* A step that was notified before this run of the steps is notified again. */
-        const struct alert_route state = state_of(dispatcher, group, alerts[i].slot);
-        if (group->route->step && state.steps.closed_at && !state.postponed_step)
-            alerts[i].reopened_at = min_i64(state.steps.began_at, alerts[i].slot->began_at);
-    }
-    if (group->route->kind == ROUTE_MEMBER) {
-        start_member_flush(dispatcher, group, alerts, n);
+    const struct duty duty = dispatch_derived_duty_at(dispatcher, group, group->checked_at);
+    group->is_off_duty = duty.is_off;
+    for (size_t i = 0; i < n; i++)
+        dispatch_derived_reopen(dispatcher, group, duty, &alerts[i]);
+
+    /* The flushes of two members can fall on both sides of a hand-over, and both be muted. */
+    if (duty.is_next)
+        flush_at(dispatcher, group, duty.until);
+    if (group->route->kind == ROUTE_MEMBER)
         return;
-    }
 
     size_t newly_due = 0;
     wall_ms next = 0;

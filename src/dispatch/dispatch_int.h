@@ -1,4 +1,4 @@
-/* Internal structures of the dispatcher, shared by dispatch.c, group.c, derived.c and view.c.
+/* Internal structures of the dispatcher, shared by its source files.
  * They belong to the alert thread unless noted otherwise. */
 #ifndef TOCSIN_DISPATCH_DISPATCH_INT_H
 #define TOCSIN_DISPATCH_DISPATCH_INT_H
@@ -278,6 +278,12 @@ struct group *dispatch_group_find(const struct dispatch *dispatcher, const struc
 struct group *dispatch_group_pop_due(struct dispatch *dispatcher);
 void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group);
 
+/* Return a member and the group as a flush gets them, without what derived.c adds. */
+struct notify_alert dispatch_group_describe_member(const struct dispatch *dispatcher,
+                                                   const struct group *group,
+                                                   struct alert_slot *slot, struct wire_time now);
+struct notify_flush_spec dispatch_group_spec(struct dispatch *dispatcher, struct group *group);
+
 /* Applies the outcome of the flush. Frees the group if no alert remains in it. */
 void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
                                struct notify_flush *flush);
@@ -323,6 +329,32 @@ void dispatch_derived_flush_now(struct dispatch *dispatcher, const struct group 
 /* Applies the outcome of any group's flush to its own timer and to its fallback. */
 void dispatch_derived_flush_done(struct dispatch *dispatcher, struct group *group,
                                  const struct notify_flush *flush);
+
+/* Whether the receiver of a group is on duty. Only a member can be off. */
+struct duty {
+    bool is_off;
+    bool is_next;         /* It is off, and has the next shift. */
+    wall_ms since, until; /* From when it has been on duty, and when the shift ends, or 0. */
+};
+struct duty dispatch_derived_duty_at(const struct dispatch *dispatcher, const struct group *group,
+                                     wall_ms at);
+
+/* Returns true if a derived group that is on duty notifies an alert at a time. */
+bool dispatch_derived_selects_at(const struct dispatch *dispatcher, const struct group *group,
+                                 const struct alert_slot *slot, struct wire_time at);
+
+/* Returns when a derived group is flushed because an alert becomes due, or 0. */
+wall_ms dispatch_derived_flush_due(const struct dispatch *dispatcher, const struct group *group,
+                                   const struct alert_slot *slot);
+
+/* Discounts the notifications from an earlier run of the steps, and from an earlier shift. */
+void dispatch_derived_reopen(const struct dispatch *dispatcher, const struct group *group,
+                             struct duty duty, struct notify_alert *alert);
+
+/* Discounts the notifications of a firing alert whose steps an unmuted flush at a later time would
+ * start again or resume. */
+void dispatch_derived_foresee_steps(const struct dispatch *dispatcher, const struct group *group,
+                                    struct wire_time at, struct notify_alert *alert);
 
 /* The callbacks of a flush, whose argument is the dispatcher and whose owner is the group. */
 notify_select_fn dispatch_derived_select;

@@ -664,24 +664,31 @@ bool dispatch_group_report(struct dispatch *dispatcher, const struct group *grou
     return changed;
 }
 
+struct notify_alert dispatch_group_describe_member(const struct dispatch *dispatcher,
+                                                   const struct group *group,
+                                                   struct alert_slot *slot, struct wire_time now)
+{
+    return (struct notify_alert){
+        .slot = slot,
+        .updated_at = slot->updated_at,
+        .state = alert_slot_state(slot, now),
+        .may_not_page = group->is_rerouted && alert_store_awaits_rule(dispatcher->alerts, slot),
+        .reopened_at =
+            alert_incident_route(&slot->reports->incident, group->route->state_id)->reopened_at,
+    };
+}
+
 /* Reads a member for the flush that is starting, and takes a reference to it. */
 static struct notify_alert read_member(struct dispatch *dispatcher, struct group *group,
                                        struct alert_slot *slot)
 {
     alert_slot_retain(slot);
-    struct notify_alert alert = { .slot = slot,
-                                  .updated_at = slot->updated_at,
-                                  .state = alert_slot_state(slot, dispatcher->wall) };
-    alert.may_not_page = group->is_rerouted && alert_store_awaits_rule(dispatcher->alerts, slot);
-    if (alert.state == ALERT_FIRING && slot->reports->incident.routes_count == 0)
-        return alert;
-
-    if (group->route->kind == ROUTE_CONFIGURED)
+    const struct notify_alert alert =
+        dispatch_group_describe_member(dispatcher, group, slot, dispatcher->wall);
+    if (group->route->kind == ROUTE_CONFIGURED &&
+        (alert.state != ALERT_FIRING || slot->reports->incident.routes_count > 0))
         dispatch_group_report(dispatcher, group, slot,
                               (struct alert_event){ .kind = ALERT_FLUSHED });
-
-    alert.reopened_at =
-        alert_incident_route(&slot->reports->incident, group->route->state_id)->reopened_at;
     return alert;
 }
 
@@ -714,23 +721,18 @@ static void report_later_ends(struct dispatch *dispatcher, const struct group *g
                                   (struct alert_event){ .kind = ALERT_FLUSHED });
 }
 
-static bool is_open_at(const struct route *route, struct wire_time at)
-{
-    return notify_schedule_at(route_schedule(route), at, /*arena=*/NULL, /*names=*/NULL) ==
-           SCHEDULE_OPEN;
-}
-
 bool dispatch_group_is_relieved(const struct dispatch *dispatcher, const struct group *group,
                                 const struct alert_slot *member, enum group_duty duty)
 {
     const struct route *route = group->route;
     const struct wire_time at = wire_time_from_ms(group->checked_at);
     struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, member);
-    if (!cached || is_open_at(route, at))
+    if (!cached || route_is_open_at(route, at))
         return false;
     for (size_t i = 0; i < cached->set->n_all; i++) {
         const struct group *other = dispatch_route_cache_groups(cached)[i];
-        if (!other || other->route->state_id != route->state_id || !is_open_at(other->route, at))
+        if (!other || other->route->state_id != route->state_id ||
+            !route_is_open_at(other->route, at))
             continue;
         if (duty == DUTY_STEPS ? other->route->step > 0
                                : str_eq(other->identity->key, group->identity->key))
@@ -749,6 +751,35 @@ void dispatch_group_progress(void *arg, void *owner, enum notify_progress progre
     if (progress == NOTIFY_PROGRESS_FILTERED)
         OBSERVE((struct dispatch *)arg, flush_filtered, group, group->flush);
     dispatch_derived_progress(arg, group, progress);
+}
+
+struct notify_flush_spec dispatch_group_spec(struct dispatch *dispatcher, struct group *group)
+{
+    const struct route *route = group->route;
+    return (struct notify_flush_spec){
+        .owner = group,
+        .state_id = route->state_id,
+        .is_additional = group->presence == GROUP_NOWHERE,
+        .follows_failure = group->failed,
+        .receivers = dispatcher->config.receivers,
+        .receiver = route->receiver_index,
+        .group_key = group->identity->key,
+        .group_labels = group->identity->labels,
+        .route_labels = route->labels,
+        .origin = route_notification_origin(route),
+        .matchers = &route->matchers,
+        .active = route->active,
+        .active_count = route->active_count,
+        .mute = route->mute,
+        .mute_count = route->mute_count,
+        .repeat_interval_ms = route->repeat_interval_ms,
+        .timeout_ms = route_flush_timeout_ms(route),
+        .tick = wire_time_add_ms(dispatcher->wall, group->tick.ms - dispatcher->now.ms),
+        .taken = dispatcher->wall,
+        .inhibitor = dispatcher->inhibitor,
+        .progress = dispatch_group_progress,
+        .arg = dispatcher,
+    };
 }
 
 void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group)
@@ -792,30 +823,7 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
     /* With a timer phase of its own, a step could send an end that its route never finds. */
     dispatch_derived_flush_now(dispatcher, group);
 
-    struct notify_flush_spec spec = {
-        .owner = group,
-        .state_id = route->state_id,
-        .is_additional = group->presence == GROUP_NOWHERE,
-        .follows_failure = group->failed,
-        .receivers = dispatcher->config.receivers,
-        .receiver = route->receiver_index,
-        .group_key = group->identity->key,
-        .group_labels = group->identity->labels,
-        .route_labels = route->labels,
-        .origin = route_notification_origin(route),
-        .matchers = &route->matchers,
-        .active = route->active,
-        .active_count = route->active_count,
-        .mute = route->mute,
-        .mute_count = route->mute_count,
-        .repeat_interval_ms = route->repeat_interval_ms,
-        .timeout_ms = route_flush_timeout_ms(route),
-        .tick = wire_time_add_ms(dispatcher->wall, group->tick.ms - dispatcher->now.ms),
-        .taken = dispatcher->wall,
-        .inhibitor = dispatcher->inhibitor,
-        .progress = dispatch_group_progress,
-        .arg = dispatcher,
-    };
+    struct notify_flush_spec spec = dispatch_group_spec(dispatcher, group);
     spec.is_relieved = dispatch_group_is_relieved(dispatcher, group, alerts[0].slot, DUTY_LOG);
     if (is_derived)
         dispatch_derived_complete_spec(dispatcher, group, &spec);

@@ -173,6 +173,7 @@ static struct route *derive(struct compiler *compiler, const struct route *origi
     struct route *route = ARENA_NEW(&tree->arena, struct route);
     *route = *origin;
     route->kind = kind;
+    route->configured = origin->kind == ROUTE_CONFIGURED ? origin : origin->configured;
     route->index = u32_from_size(tree->n + tree->derived_count);
     route->fallback = NULL;
     route->derived_count = 0;
@@ -613,6 +614,12 @@ struct notify_schedule route_schedule(const struct route *route)
 {
     return (struct notify_schedule){ route->active, route->mute, route->active_count,
                                      route->mute_count };
+}
+
+bool route_is_open_at(const struct route *route, struct wire_time at)
+{
+    return notify_schedule_at(route_schedule(route), at, /*arena=*/NULL, /*names=*/NULL) ==
+           SCHEDULE_OPEN;
 }
 
 int64_t route_flush_timeout_ms(const struct route *route)

@@ -52,6 +52,7 @@ struct route {
     size_t mute_count, active_count;
 
     enum route_kind kind;
+    const struct route *configured; /* For a derived route, the one that it comes from. */
 
     /* The indexes of all derived routes of a configured route. For a step or a fallback, those that
      * the rotation of its receiver adds. */
@@ -130,6 +131,9 @@ enum route_kind route_kind_of_key(struct str group_key);
 struct str route_derivation_of_key(struct str key);
 
 struct notify_schedule route_schedule(const struct route *route);
+
+/* Returns true unless the route's time intervals mute it at a time. */
+bool route_is_open_at(const struct route *route, struct wire_time at);
 
 /* Returns for how many milliseconds a flush of the route may retry, without the peer wait. */
 int64_t route_flush_timeout_ms(const struct route *route);

@@ -360,6 +360,11 @@ bool silencer_query_is_costly(struct silencer *silencer, const struct alert_slot
  * returns false if the matching takes more than one slice. */
 bool silencer_predict(struct silencer *silencer, struct wire_time now, struct labels labels);
 
+/* Returns true if the silences that exist `now` mute the alert at a later time. Lowers *change to
+ * the first time after that at which one of them begins or ends. It omits costly matching. */
+bool silencer_foresee(struct silencer *silencer, struct wire_time now, struct alert_slot *slot,
+                      struct wire_time at, wall_ms *change);
+
 /* Like silencer_query(), but runs no matcher and reports only the silences that are known to
  * match. */
 size_t silencer_query_cached(const struct silencer *silencer, struct wire_time now,

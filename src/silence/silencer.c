@@ -485,6 +485,20 @@ size_t silencer_query_cached(const struct silencer *silencer, struct wire_time n
     return cache_of(slot) ? collect_active(silencer, cache_of(slot), now, ids, ids_max) : 0;
 }
 
+bool silencer_foresee(struct silencer *silencer, struct wire_time now, struct alert_slot *slot,
+                      struct wire_time at, wall_ms *change)
+{
+    if (!silencer_query_is_costly(silencer, slot))
+        (void)silencer_query(silencer, now, slot, /*ids=*/nullptr, /*ids_max=*/0);
+    const bool mutes =
+        silencer_query_cached(silencer, at, slot, /*ids=*/nullptr, /*ids_max=*/0) > 0;
+
+    const struct silence_cache *cache = cache_of(slot);
+    for (size_t i = 0; cache && i < cache->n; i++)
+        *change = min_i64(*change, silence_entry_next_change(silencer->silences, cache->v[i], at));
+    return mutes;
+}
+
 struct cost_estimate {
     struct labels labels;
     bool queued_only; /* The other entries have been matched already (M2). */

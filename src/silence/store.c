@@ -435,6 +435,24 @@ enum silence_state silence_entry_state(const struct silence_store *store, struct
     return entry->is_in_interval ? SILENCE_ACTIVE : SILENCE_PENDING;
 }
 
+wall_ms silence_entry_next_change(const struct silence_store *store, const struct entry *entry,
+                                  struct wire_time at)
+{
+    const struct silence *silence = entry->value;
+    const enum silence_state state = silence_state_at(silence, at);
+    if (state != SILENCE_ACTIVE)
+        return state == SILENCE_PENDING ? wire_time_to_ms(silence->starts_at) : INT64_MAX;
+
+    const wall_ms expired_at = wire_time_to_ms(silence->ends_at) + 1;
+    const struct named_interval_config *interval =
+        silence->during.n ? interval_of(store, silence) : nullptr;
+    int64_t change_s;
+    return interval && time_intervals_next_change(interval->compiled, interval->intervals_count,
+                                                  at.s, &change_s)
+               ? min_i64(change_s * 1000, expired_at)
+               : expired_at;
+}
+
 /* ---- Life cycle ---- */
 
 struct silence_store *silence_store_new(const struct silence_options *options)

@@ -158,6 +158,10 @@ void silence_entry_release(struct entry *entry);
 enum silence_state silence_entry_state(const struct silence_store *store, struct entry *entry,
                                        struct wire_time now);
 
+/* Returns the first time after `at` at which that state can change, or INT64_MAX. */
+wall_ms silence_entry_next_change(const struct silence_store *store, const struct entry *entry,
+                                  struct wire_time at);
+
 /* Returns whether one matcher set of a silence matches, and adds the cost to store->steps. */
 bool silence_store_match_set(struct silence_store *store, const struct silence *silence, size_t set,
                              struct labels labels);

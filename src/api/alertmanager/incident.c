@@ -12,7 +12,6 @@
 #include "api/alertmanager/incident.h"
 
 #include "api/alertmanager/deliveries_int.h"
-#include "api/alertmanager/forecast_int.h"
 #include "api/alertmanager/silence_proposal_int.h"
 #include "api/alertmanager/silence_scope.h"
 #include "base/map.h"
@@ -68,7 +67,7 @@ struct incident {
     uint64_t wanted_group; /* A value of 0 matches any group. */
     int64_t limit;
     struct ack_index *acks;
-    struct forecast *forecast;
+    struct dispatch_forecast forecast;
     uint32_t *route_indexes; /* Space for the result of route_tree_match(). */
 
     struct member **members;
@@ -717,7 +716,7 @@ static void on_history(struct api_op *op)
     write_acks(incident, w);
     write_deliveries(incident, w);
     write_escalation(incident, w);
-    const wall_ms next_notification = forecast_next(incident->forecast);
+    const wall_ms next_notification = incident->forecast.next_at;
     if (next_notification)
         api_write_time(w, STR("nextNotificationAt"), wire_time_from_ms(next_notification));
     jw_kv_bool(w, STR("truncated"), incident->is_truncated);
@@ -761,8 +760,14 @@ static void on_silences(struct api_op *op)
 
     op->deliveries.alert_routes = incident->lookups;
     op->deliveries.alert_routes_count = incident->lookups_count;
-    incident->forecast = forecast_begin(&incident->listing, incident->acks,
-                                        &incident->by_fingerprint, &op->deliveries);
+
+    fingerprint *fps = arena_alloc_array(listing->arena, incident->members_count, sizeof *fps);
+    for (size_t i = 0; i < incident->members_count; i++)
+        fps[i] = incident->members[i]->fp;
+    incident->forecast =
+        (struct dispatch_forecast){ .alerts = fps, .alerts_count = incident->members_count };
+    op->deliveries.forecasts = &incident->forecast;
+    op->deliveries.forecasts_count = 1;
     api_submit(op->user, API_ATTEMPTS, on_attempts);
 }
 

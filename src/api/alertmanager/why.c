@@ -13,7 +13,6 @@
 #include "alert/naming.h"
 #include "api/alertmanager/deliveries_int.h"
 #include "api/alertmanager/events_int.h"
-#include "api/alertmanager/forecast_int.h"
 #include "api/alertmanager/timeline_int.h"
 #include "api/rule_state.h"
 #include "api/time_param.h"
@@ -86,7 +85,6 @@ struct subject {
     struct str muted_by;        /* Describes the silences and inhibitions that mute it now. */
     struct described_ack *acks; /* The one that expires last comes first. */
     size_t acks_count;
-    struct forecast *forecast; /* Set if it is acknowledged. */
     struct route_path *paths;
     size_t paths_count;
 };
@@ -102,9 +100,10 @@ struct why {
     struct silence_view *silences;
     struct override_list overrides; /* Those of the silences. */
     struct incident_set records;
-    struct map64 by_fingerprint;  /* The subjects. */
-    uint64_t alerts[ALERTS_MAX];  /* Their labels_nflog_hash(). */
-    const struct matcher *unmet;  /* See unmet_matcher(). */
+    struct map64 by_fingerprint;                    /* The subjects. */
+    uint64_t alerts[ALERTS_MAX];                    /* Their labels_nflog_hash(). */
+    struct dispatch_forecast forecasts[ALERTS_MAX]; /* For each subject. */
+    const struct matcher *unmet;                    /* See unmet_matcher(). */
     struct spelling similar_name; /* The known alert name that is closest to that of the filter. */
 };
 
@@ -681,7 +680,7 @@ static void describe_muted_resolutions(const struct why *why, const struct subje
             &why->listing.view->receivers->v[path->lookup.route->receiver_index];
         for (size_t i = 0; i < receiver->n; i++) {
             const struct api_nflog_entry *logged = &path->lookup.logged[i];
-            if (!receiver->v[i].resolves_muted || !(logged->has_alert || logged->is_unresolved))
+            if (!receiver->v[i].resolves_muted || !logged->is_open)
                 continue;
             if (!subject->firing)
                 buf_printf(text, "For %.*s, the resolution is pending. ",
@@ -747,7 +746,7 @@ static void write_summary(struct why *why, const struct subject *subject, struct
                    STR_ARG(subject->acks[i].text));
     if (subject->acks_count)
         buf_c(text, "Its group is not repeated while all of its firing alerts are acknowledged. ");
-    const wall_ms next_notification = subject->forecast ? forecast_next(subject->forecast) : 0;
+    const wall_ms next_notification = why->forecasts[subject - why->subjects].next_at;
     if (next_notification) {
         append_time(text, "The next notification is due at ", next_notification);
         buf_c(text, ". ");
@@ -1140,15 +1139,12 @@ static void on_firing_history(struct api_op *op)
             op->deliveries.alert_routes[op->deliveries.alert_routes_count++] =
                 &subject->paths[i].lookup;
     }
-    for (size_t i = 0; i < why->subjects_count; i++) {
-        struct subject *subject = &why->subjects[i];
-        if (!subject->acks_count)
-            continue;
-        struct map64 alerts = { 0 };
-        map64_put(&alerts, subject->timeline.fp, subject);
-        subject->forecast = forecast_begin(&why->listing, acks, &alerts, &op->deliveries);
-        map64_deinit(&alerts);
-    }
+    for (size_t i = 0; i < why->subjects_count; i++)
+        if (why->subjects[i].acks_count)
+            why->forecasts[i] = (struct dispatch_forecast){ .alerts = &why->subjects[i].timeline.fp,
+                                                            .alerts_count = 1 };
+    op->deliveries.forecasts = why->forecasts;
+    op->deliveries.forecasts_count = why->subjects_count;
     ack_index_free(acks);
     op->deliveries.incident_alerts = why->alerts;
     api_submit(op->user, API_DELIVERIES, on_deliveries);

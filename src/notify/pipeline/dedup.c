@@ -317,6 +317,48 @@ bool notify_is_superseded(struct stage_call *call, struct delivery *delivery)
     return !has_news(&decision);
 }
 
+struct notify_preview notifier_preview(struct notifier *notifier,
+                                       const struct notify_flush_spec *spec,
+                                       struct notify_alert *alerts, size_t alerts_count)
+{
+    size_t budget = SIZE_MAX;
+    struct stage_call call = { .notifier = notifier, .wall = spec->taken, .budget = &budget };
+    struct notify_flush flush = { .owner = spec->owner,
+                                  .select = spec->select,
+                                  .arg = spec->arg,
+                                  .state_id = spec->state_id,
+                                  .receiver = &spec->receivers->v[spec->receiver],
+                                  .group_key = spec->group_key,
+                                  .origin = spec->origin,
+                                  .repeat_interval_ms = spec->repeat_interval_ms,
+                                  .tick = spec->tick,
+                                  .taken = spec->taken,
+                                  .alerts = alerts,
+                                  .alerts_count = alerts_count,
+                                  .unmuted_count = alerts_count };
+    arena_reset(&notifier->scratch);
+    arena_init(&flush.arena, ARENA_NO_LIMIT);
+    if (flush.select)
+        notify_read_notified(&call, &flush);
+    notify_apply_selection(&call, &flush);
+    arena_deinit(&flush.arena);
+
+    struct decision_input input = describe_flush(&call, &flush, /*read_states=*/nullptr);
+    struct notify_preview preview = {};
+    for (size_t i = 0; i < flush.receiver->n && !preview.notifies; i++) {
+        (void)notify_read_entry(&call, &flush, &flush.receiver->v[i], nflog_read, &input.entry);
+        describe_integration(&call, &flush.receiver->v[i], &input);
+        const struct decision decision = decision_make(&notifier->scratch, &input);
+        preview.notifies = decision.reason != NOTIFY_REASON_NONE && decision.firing_count > 0;
+
+        const wall_ms repeats_at = wire_time_to_ms(decision.repeats_after) + 1;
+        if (decision.firing_count > 0 && !decision.skips_repeat &&
+            (!preview.repeats_at || repeats_at < preview.repeats_at))
+            preview.repeats_at = repeats_at;
+    }
+    return preview;
+}
+
 /* ---- What becomes known between two notifications ---- */
 
 void notify_note_unconfirmed(struct stage_call *call, const struct delivery *delivery,

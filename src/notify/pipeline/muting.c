@@ -290,8 +290,12 @@ static void apply_new_silences(struct stage_call *call, struct delivery *deliver
 
 void notify_apply_new_muting(struct stage_call *call, struct delivery *delivery)
 {
-    struct notify_flush *flush = delivery->flush;
     apply_new_silences(call, delivery);
+    notify_apply_selection(call, delivery->flush);
+}
+
+void notify_apply_selection(struct stage_call *call, struct notify_flush *flush)
+{
     if (!flush->select)
         return;
     for (size_t i = 0; i < flush->alerts_count; i++)

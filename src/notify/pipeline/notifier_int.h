@@ -416,6 +416,9 @@ PRINTF_LIKE(2, 3) void notify_flush_error(struct notify_flush *flush, const char
 void notify_read_notified(struct stage_call *call, struct notify_flush *flush);
 bool notify_is_selected(const struct notify_flush *flush, const struct alert_slot *slot);
 
+/* Mutes the alerts that are not selected. flush->notified must have been read. */
+void notify_apply_selection(struct stage_call *call, struct notify_flush *flush);
+
 /* Mutes the alerts that have been silenced since the flush began, or are no longer selected. */
 void notify_apply_new_muting(struct stage_call *call, struct delivery *delivery);
 

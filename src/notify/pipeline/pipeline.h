@@ -371,6 +371,17 @@ struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
                                     const struct notify_flush_spec *spec,
                                     struct notify_alert *alerts, size_t alerts_count);
 
+struct notify_preview {
+    bool notifies;      /* An integration would be notified of firing alerts. */
+    wall_ms repeats_at; /* Otherwise, the first time of a repeat after spec->tick, or 0. */
+};
+
+/* Decides as a flush would in which silences and inhibitions have muted these alerts. It changes
+ * nothing else than their `muted`, and reports no progress. */
+struct notify_preview notifier_preview(struct notifier *notifier,
+                                       const struct notify_flush_spec *spec,
+                                       struct notify_alert *alerts, size_t alerts_count);
+
 /* Gives up a flush, such as on a reload; the caller must not use the flush again. Attempts in
  * flight continue. Their success is still recorded, and a new attempt for the same key waits a few
  * seconds for them. */

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "notify/pipeline/health.h"
+#include "notify/pipeline/open_alerts.h"
 #include "server/alertmanager/gossip_thread.h"
 
 static void respond(struct api_op *op, bool ok)
@@ -299,12 +300,9 @@ static void fill_notification_state(struct alert_thread *thread, struct engine_t
                                              route->group_key, logged->integration, request_arena);
         if (!nflog_read(log, &arena, logged->key, &entry))
             continue;
-        if (nflog_entry_has_notification(&entry))
-            logged->logged_at = wire_time_to_ms(entry.timestamp);
-        for (size_t k = 0; k < entry.firing_count; k++)
-            logged->has_alert |= entry.firing[k] == route->alert;
-        for (size_t k = 0; k < entry.unresolved.n; k++)
-            logged->is_unresolved |= entry.unresolved.v[k] == route->alert;
+        open_alerts_sort(&arena, &entry);
+        logged->has_alert = open_alerts_standing(&entry, route->alert) == STANDING_CURRENT;
+        logged->is_open = open_alerts_has(&entry, route->alert);
     }
     arena_deinit(&arena);
 }
@@ -346,6 +344,8 @@ static void get_deliveries(struct alert_thread *thread, void *arg)
     op->history = history_log_view(thread->history, wire_time_to_ms(now.wall));
     for (size_t i = 0; i < op->deliveries.alert_routes_count; i++)
         fill_notification_state(thread, now, op->deliveries.alert_routes[i], op->arena);
+    dispatch_forecast(alert_engine_dispatch(thread->engine), now.wall, op->deliveries.forecasts,
+                      op->deliveries.forecasts_count);
     if (op->deliveries.new_alert.n)
         (void)dispatch_would_inhibit(alert_engine_dispatch(thread->engine), now.wall,
                                      op->deliveries.new_alert, &op->deliveries.inhibited_by);

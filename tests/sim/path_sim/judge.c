@@ -6,6 +6,7 @@
  * docs/developers/internals/alert-status.md. */
 #include "model.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -374,6 +375,45 @@ static bool has_person(const struct story *story, enum person person)
     return person == FIRST || (person == SECONDARY && story->setting.has_step);
 }
 
+/* ---- The forecast ---- */
+
+/* Returns true if something happens in a second that the server cannot have known before. */
+static bool is_eventful(const struct story *story, const struct model *model, int second)
+{
+    const struct moment *moment = &model->at[second];
+    const int minute = second / MINUTE_S;
+    return moment->is_down || receivers_fail(story, second) || moment->may_await ||
+           moment->must_fire != moment->may_linger || moment->must_fire != moment[-1].must_fire ||
+           moment->may_ack & ~moment[-1].may_ack ||
+           story_has(story, minute, REROUTED) != story_has(story, minute - 1, REROUTED);
+}
+
+static bool check_forecast(const struct story *story, const struct model *model, int minute)
+{
+    const int now = minute * MINUTE_S + FORECAST_S;
+    const struct story_message *message = story->messages, *end = message + story->messages_count;
+    unsigned left = ~model->at[now > INTERVAL_S ? now - INTERVAL_S : 0].may_linger;
+    for (; message < end && (message->second <= now || !message->firing); message++) {
+        if (!message->is_confirmed && now <= message->second + BACKOFF_S + TOLERANCE_S)
+            return true;
+        left = (left & ~message->firing) | message->resolved;
+    }
+
+    /* A resolution that its rule repeats enters the group again, which is an event too. */
+    const int paged_at = message < end ? message->second : INT_MAX;
+    const bool is_repeated_resolution = message < end && message->resolved & left;
+    const int expected_at = story->forecasts[minute] ? story->forecasts[minute] : INT_MAX;
+    const int until = paged_at < expected_at ? paged_at : expected_at;
+    for (int second = now; second <= until; second++)
+        if (second == story->minutes * MINUTE_S || is_eventful(story, model, second))
+            return true;
+    if (paged_at == expected_at || (paged_at < expected_at && is_repeated_resolution))
+        return true;
+    printf("minute %d: the next page is expected at %d s, and is sent at %d s\n", minute,
+           story->forecasts[minute], paged_at);
+    return false;
+}
+
 bool story_judge(const struct story *story)
 {
     struct model *model = calloc(1, sizeof *model);
@@ -387,6 +427,8 @@ bool story_judge(const struct story *story)
             ok = !has_person(story, person) ||
                  judge_receiver((struct receiver){
                      .story = story, .model = model, .person = person, .name = name });
+    for (int minute = 0; ok && story->setting.replicas == 1 && minute < story->minutes; minute++)
+        ok = check_forecast(story, model, minute);
     free(model);
     return ok;
 }

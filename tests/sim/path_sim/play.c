@@ -4,6 +4,7 @@
 #include "story.h"
 
 #include "base/minmax.h"
+#include "dispatch/forecast.h"
 #include "lib/alert_fixture.h"
 #include "model/gotime.h"
 #include "model/storage/memory.h"
@@ -187,6 +188,21 @@ static void acknowledge(struct node *node, int end)
                                        .comment = STR("investigating") });
     TRACE(sim, node, "USER acknowledges %zu alerts", count);
     submit(node, (struct engine_request){ .kind = ENGINE_SET_SILENCE, .silence = spec });
+}
+
+/* Returns the second in which a replica expects the next page for any alert, or 0. */
+static int forecast(struct node *node)
+{
+    struct alert_engine *engine = replica_engine(node->replica);
+    fingerprint fps[SUBJECTS];
+    struct dispatch_forecast asked = { .alerts = fps };
+    const struct alert_slot *slot;
+    for (uint32_t i = 0; (slot = alert_store_next(alert_engine_alerts(engine), &i)) != nullptr;)
+        fps[asked.alerts_count++] = slot->fp;
+    dispatch_forecast(alert_engine_dispatch(engine), wall_of(node->sim), &asked, 1);
+    const int second = asked.next_at ? (int)((asked.next_at - EPOCH_MS) / 1000) : 0;
+    TRACE(node->sim, node, "expects a page at %d s", second);
+    return second;
 }
 
 static void post_b(struct node *node)
@@ -471,6 +487,10 @@ static void play_minute(struct play *play, int minute)
         if (story_has(story, minute, REROUTED) != story_has(story, minute - 1, REROUTED) &&
             node_is_awake(node))
             sim_schedule(sim, 1, (struct event){ .run = reload, .node = node });
+
+    run_until(sim, minute, FORECAST_S * INT64_C(1000));
+    if (story->setting.replicas == 1 && node_is_awake(sim->nodes))
+        play->story->forecasts[minute] = forecast(sim->nodes);
     run_until(sim, minute, MINUTE_MS - 1);
 }
 

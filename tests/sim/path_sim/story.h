@@ -12,7 +12,7 @@ enum { MINUTES_MAX = 240, MESSAGES_MAX = 4096, MINUTE_S = 60 };
 enum { FOR = 2, STEP_AFTER = 10, GRACE = 5, GROUP_INTERVAL = 5, LIFETIME = 4, RESOLVE_TIMEOUT = 5 };
 
 /* When each thing happens within its minute. Each replica scrapes five seconds after the last. */
-enum { ACK_S = 2, SCRAPE_S = 5, EVALUATION_S = 22, RESTART_S = 40, RELOAD_S = 45 };
+enum { ACK_S = 2, SCRAPE_S = 5, EVALUATION_S = 22, RESTART_S = 40, RELOAD_S = 45, FORECAST_S = 57 };
 
 /* The first shift of a rotation begins with the story. */
 enum { MEMBERS = 2, SHIFT = 19 };
@@ -72,6 +72,9 @@ struct story {
     unsigned facts[MINUTES_MAX]; /* A bit for each enum fact. */
     struct story_message messages[MESSAGES_MAX];
     size_t messages_count;
+
+    /* The second of the next page that a single server predicts in each minute, or 0. */
+    int forecasts[MINUTES_MAX];
 };
 
 static inline bool story_has(const struct story *story, int minute, enum fact fact)

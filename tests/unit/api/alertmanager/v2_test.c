@@ -110,10 +110,8 @@ static void look_up_deliveries(struct api_alert_route *route)
         entry->last = reporter_last_attempt(fixture.alerting.reporter, route->group_key,
                                             entry->integration, scenario_arena());
         for (size_t i = 0; i < fixture.logged_count; i++)
-            if (str_ends(entry->key, fixture.logged[i].key)) {
-                entry->has_alert = fixture.logged[i].has_alert;
-                entry->logged_at = EPOCH_MS;
-            }
+            if (str_ends(entry->key, fixture.logged[i].key))
+                entry->has_alert = entry->is_open = fixture.logged[i].has_alert;
     }
 }
 
@@ -168,6 +166,9 @@ static bool perform_operation(struct api_op *operation)
                 operation->deliveries.incident_alerts[i], operation->arena);
         for (size_t i = 0; i < operation->deliveries.alert_routes_count; i++)
             look_up_deliveries(operation->deliveries.alert_routes[i]);
+        dispatch_forecast(fixture.alerting.dispatcher,
+                          alert_fixture_at(&fixture.alerting, fixture.ahead_ms),
+                          operation->deliveries.forecasts, operation->deliveries.forecasts_count);
         if (operation->deliveries.new_alert.n)
             (void)dispatch_would_inhibit(
                 fixture.alerting.dispatcher, alert_fixture_at(&fixture.alerting, fixture.ahead_ms),
@@ -430,6 +431,26 @@ static void logged(void)
 {
     fixture.logged[fixture.logged_count++] =
         (struct api_nflog_entry){ .key = scenario_word(1), .has_alert = true };
+
+    /* The forecast reads the real log. */
+    struct dispatch_view *view = build_view(/*groups=*/true);
+    struct buf text = { 0 };
+    for (size_t i = 0; i < view->groups_count; i++) {
+        const struct dispatch_group_row *group = &view->groups[i];
+        const struct nflog_entry entry = {
+            .group_key = group->key,
+            .receiver = { group->route->receiver, STR("webhook"), 0 },
+            .firing = &view->alerts[group->alerts[0]].alert->nflog_hash,
+            .firing_count = 1,
+        };
+        buf_reset(&text);
+        nflog_key_write(&text, entry.group_key, &entry.receiver);
+        if (str_ends(buf_view(&text), scenario_word(1)))
+            nflog_log(fixture.alerting.log, wire_time_from_ms(EPOCH_MS), &entry,
+                      group->route->repeat_interval_ms, &text);
+    }
+    buf_deinit(&text);
+    dispatch_view_release(view);
 }
 
 /* node NAME [--self] [--gone] [--left] [--awaited] [--upstream] [--config=] [--silences=] [--last-seen=] [--clock=]
