@@ -227,6 +227,13 @@ class Process:
             )
         self.track()
 
+    def share(self):
+        """Keeps the process for the later tests of the module, and returns it. Call this from a
+        fixture with that scope, for tests that pass in any order and whatever the others leave.
+        """
+        self.shared = True
+        return self
+
     def track(self):
         """Has the harness stop the process `p`, and search the file `log` for crashes."""
         self.pid = self.p.pid
@@ -323,10 +330,13 @@ def get_json(port, path, timeout=20):
 def wait_for(what, condition, deadline=15.0, every=0.02):
     """Polls condition() and returns its first true value. Fails with the given description when the
     deadline passes.
+
+    `every` is the shortest pause between polls. The pause grows to 200 ms with the time that has
+    passed, because a long wait would otherwise keep 7% of a core busy.
     """
-    end = time.monotonic() + deadline
+    began = time.monotonic()
     problem = None
-    while time.monotonic() < end:
+    while (waited := time.monotonic() - began) < deadline:
         try:
             value = condition()
             if value:
@@ -334,7 +344,8 @@ def wait_for(what, condition, deadline=15.0, every=0.02):
             problem = None
         except (OSError, http.client.HTTPException, AssertionError, ValueError, KeyError) as e:
             problem = e
-        time.sleep(every)
+        # The pauses shrink again before the deadline, so that a late success still counts.
+        time.sleep(max(every, min(waited / 8, (deadline - waited) / 2, 0.2)))
     raise AssertionError(
         f"not within {deadline:g} s: {what}" + (f" ({problem})" if problem else "")
     )
