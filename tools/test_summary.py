@@ -1,11 +1,13 @@
 """Summarizes the JUnit reports that CTest and pytest wrote.
 
-    test_summary.py [--costs] REPORT_DIRECTORY...
+    test_summary.py [--costs] [--note=LINE]... REPORT_DIRECTORY...
 
 Each directory holds one ctest-*.xml file for each run of CTest, and the reports of single
-programs. The last line of the output counts tests: a cmocka or pytest case is one test, and so is
-every other program. Seeds, recorded cases and linted files are reported on a line of their own.
-With --costs, the output begins with the programs that used the most CPU time.
+programs. An argument can also be one such file. Each note is printed before the totals.
+
+The last line of the output counts tests: a cmocka or pytest case is one test, and so is every other
+program. Seeds, recorded cases and linted files are reported on a line of their own. With --costs,
+the output begins with the programs that used the most CPU time.
 
 A cmocka or pytest program that reports no test has failed. If CI is set, a skipped test also
 fails, unless the reason is a missing optional program. If TOCSIN_REQUIRE_TOOLS is set, that reason
@@ -127,10 +129,12 @@ def print_costs(costs):
         print(f"{cpu_s:7.0f}  {elapsed_s:9.0f}  {name}")
 
 
-def main(directories, shows_costs):
+def main(places, shows_costs, notes):
     results, items, advice, costs = [], collections.Counter(), [], []
-    for directory in directories:
-        for path in sorted(glob.glob(os.path.join(directory, "ctest-*.xml"))):
+    for place in places:
+        pattern = place if place.endswith(".xml") else os.path.join(place, "ctest-*.xml")
+        for path in sorted(glob.glob(pattern)):
+            directory = os.path.dirname(path)
             for test in ElementTree.parse(path).iter("testcase"):
                 found = program_results(directory, test)
                 kind = ITEMS_OF_SUITE.get(test.get("name").split("_")[0])
@@ -164,6 +168,8 @@ def main(directories, shows_costs):
         )
     if not results:
         print("No test ran. To list the names: ctest --test-dir build/PRESET -N -C Long")
+    for note in notes:
+        print(note)
     totals = collections.Counter(result.status for result in results)
     skipped = f", {totals['skipped']} skipped" if totals["skipped"] else ""
     print(f"{totals['passed']} passed, {totals['failed']} failed{skipped}")
@@ -173,6 +179,7 @@ def main(directories, shows_costs):
 if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("--costs", action="store_true")
-    parser.add_argument("directories", nargs="+")
+    parser.add_argument("--note", action="append", default=[])
+    parser.add_argument("places", nargs="+")
     options = parser.parse_args()
-    sys.exit(main(options.directories, shows_costs=options.costs))
+    sys.exit(main(options.places, shows_costs=options.costs, notes=options.note))

@@ -1,16 +1,27 @@
 # Schedules the tiers of tests for ./dev, so that all cores stay busy.
 # shellcheck disable=SC2034,SC2154 # ./dev sources these files, which share their variables.
 
-# Removes old reports, and directs the temporary files of all tests to one directory that is
-# removed on exit. Some tests switch to another user, so the directory is readable by all.
+resumable=build/dev/reports/all.regex # It exists while the reports are those of --all.
+notes=()                              # The summary prints these lines before its totals.
+
+# begin_tests [--resume] removes old reports, or only the results of the steps that must run again.
+# It directs the temporary files of all tests to one directory that is removed on exit. Some tests
+# switch to another user, so the directory is readable by all.
 begin_tests() {
-    rm -f build/*/reports/*
+    local report part
+    [ "${1:-}" = --resume ] || rm -f build/*/reports/*
+    for report in build/*/reports/ctest-*.xml; do
+        part=$(basename "$report" .xml)
+        part=${report%/*}/${part#ctest-}
+        [ -e "$part.passed" ] || rm -f "$report" "$part.failed"
+    done
+
     TMPDIR=$(mktemp -d -t tocsin-tests-XXXXXX)
     export TMPDIR
     chmod 755 "$TMPDIR"
     # Each of a hundred pytest processes would otherwise compile the harness again.
     unset PYTHONDONTWRITEBYTECODE
-    trap 'rm -rf --one-file-system "$TMPDIR"' EXIT
+    trap 'stop_background; rm -rf --one-file-system "$TMPDIR"' EXIT
 }
 
 # run_ctest PRESET REPORT_NAME [CTEST_OPTION...]
@@ -45,13 +56,17 @@ has_tests() {
     [[ $(ctest --test-dir "build/$1" -N -L "$(labels_of "$2")" "${selection[@]}" 2>&1) != *"Total Tests: 0"* ]]
 }
 
-# build_part PRESET PART builds nothing if no test of the part is selected.
+# build_part PRESET PART builds nothing if no test of the part is selected. Both lanes of the gate
+# can ask for the same preset, but only one ninja may work in a directory.
 build_part() {
-    has_tests "$@" || return 0
-    case $1:$2 in
-    *:e2e | *:timed | dev:long) build "$1" e2e_programs ;;
-    *) build "$1" ;;
-    esac
+    [ "$2" != format ] && has_tests "$@" || return 0
+    {
+        flock 9
+        case $1:$2 in
+        *:e2e | *:timed | dev:long) build "$1" e2e_programs ;;
+        *) build "$1" ;;
+        esac
+    } 9>"build/$1.lock"
 }
 
 # run_part PRESET PART
@@ -76,67 +91,103 @@ run_default_tier() {
     run_part quick offline
 }
 
-# The steps of the gate and of --all, cheapest first. A step without selected tests does nothing.
-steps=(check_sources test_c_programs test_sanitized_servers test_release_servers test_elapsed_times)
+# A step of the gate and of --all is one part of one preset. The steps run in two lanes:
+#
+#   foreground  The parts with deadlines, one after another and cheapest first.
+#   background  The builds and then the offline parts, at the lowest priority. They use the CPU time
+#               that the foreground leaves while it waits for timers.
+#
+# The timed parts follow when both lanes have ended. A step leaves the file PART.passed or
+# PART.failed among the reports of its preset.
 
-check_sources() {
-    configure dev
-    run_part dev format
+failed_steps() { compgen -G 'build/*/reports/*.failed' | sed -E 's|build/(.*)/reports/(.*)[.]failed|\1/\2|'; }
+
+# The gate stops at the first step that fails, and --all continues.
+has_stopped() { [ "$tier" = --gate ] && [ -n "$(failed_steps)" ]; }
+
+# run_step PRESET PART
+run_step() {
+    local reports=build/$1/reports result=failed
+    if [ -e "$reports/$2.passed" ] || has_stopped || ! has_tests "$@"; then return; fi
+    build_part "$@"
+    run_part "$@"
+    if python3 tools/test_summary.py "$reports/ctest-$2.xml" >/dev/null; then result=passed; fi
+    echo "$1/$2 at $(git describe --always --dirty 2>/dev/null || echo 'an unknown commit')" >"$reports/$2.$result"
 }
 
-test_c_programs() {
-    build_part dev unit
-    build_part dev offline
-    run_beside "run_part dev unit" "run_part dev offline"
+run_foreground() {
+    local preset
+    run_step dev format
+    for preset in "${presets[@]}"; do
+        run_step "$preset" unit
+        run_step "$preset" e2e
+    done
 }
 
-build_later_steps() {
+run_background() {
     local preset part
-    for preset in "${later_presets[@]}"; do
-        for part in e2e timed unit offline; do build_part "$preset" $part; done
+    for preset in "${presets[@]}"; do
+        for part in unit e2e timed offline; do build_part "$preset" $part; done
     done
+    # At once, because each ends with a few long programs that cannot fill the cores.
+    run_beside "run_step dev offline" "run_step release offline"
 }
 
-test_sanitized_servers() {
+stop_background() {
+    [ -z "${background:-}" ] || { kill -- "-$background" && wait "$background"; } 2>/dev/null || true
+    background=
+}
+
+configure_later_presets() {
     local preset
-    for preset in "${later_presets[@]}"; do configure "$preset"; done
-    build_part dev e2e
-    run_beside "run_part dev e2e" build_later_steps
+    for preset in "${presets[@]:1}"; do configure "$preset"; done
 }
 
-run_later_parts_with_deadlines() {
-    local preset
-    for preset in "${later_presets[@]}"; do
-        run_part "$preset" unit
-        run_part "$preset" e2e
-    done
-}
+# run_steps PRESET... expects dev first.
+run_steps() {
+    local presets=("$@")
+    run_beside "configure dev" configure_later_presets
+    configured+="$* " # The subshells could not record that.
 
-test_release_servers() { run_beside run_later_parts_with_deadlines "run_part release offline"; }
+    # Job control gives the lane its own process group, so that one signal stops all of it.
+    set -m
+    { renice -n 19 "$BASHPID" >/dev/null && run_background; } </dev/null &
+    background=$!
+    set +m
 
-test_elapsed_times() {
-    build_part dev timed
-    run_part dev timed
-    run_part release timed
+    run_foreground
+    if has_stopped; then
+        stop_background
+    else
+        wait "$background"
+        background=
+    fi
+    run_step dev timed
+    run_step release timed
 }
 
 run_gate() {
-    local step
-    selection=(-L '^(quick|gate)$') later_presets=(release)
-    for step in "${steps[@]}"; do
-        $step
-        if ! python3 tools/test_summary.py build/*/reports >/dev/null; then
-            echo "The step $step failed, so the later steps did not run."
-            return
-        fi
-    done
+    selection=(-L '^(quick|gate)$')
+    run_steps dev release
+    if has_stopped; then
+        notes+=("The gate stopped at the failure of $(failed_steps | xargs), so other steps may not have run.")
+    fi
 }
 
-# run_all REGEX continues after a failure. The gate's seeds are among those of the extended tier.
+# run_all REGEX skips the steps that have passed, which begin_tests forgets unless the run resumes.
+# The gate's seeds are among those of the extended tier.
 run_all() {
-    local step
-    selection=(-R "$1" -E '^sim_.*[.]gate$') later_presets=(release tsan)
-    for step in "${steps[@]}"; do $step; done
+    local earlier
+    selection=(-R "$1" -E '^sim_.*[.]gate$')
+    mkdir -p "$(dirname "$resumable")"
+    echo "$1" >"$resumable"
+    earlier=$(cat build/*/reports/*.passed 2>/dev/null) || true
+    [ -z "$earlier" ] || notes+=("This run was resumed. These steps passed earlier and did not run again: ${earlier//$'\n'/, }.")
+
+    run_steps dev release tsan
+    if [ -n "$(failed_steps)" ]; then
+        notes+=("To repeat only the steps that failed ($(failed_steps | xargs)): ./dev test --all --resume")
+    fi
 }
 
 # run_long_tier REGEX
@@ -156,7 +207,7 @@ run_long_tier() {
 
 summarize() {
     echo "Finished after $(elapsed). The JUnit reports and the logs are in build/*/reports."
-    python3 tools/test_summary.py "$@" build/*/reports
+    python3 tools/test_summary.py "$@" "${notes[@]/#/--note=}" build/*/reports
 }
 
 # test_kubernetes [PYTEST_OPTION...] uses an existing cluster only if an option names its kubeconfig.
@@ -199,8 +250,15 @@ run_tests() {
     -*) usage >&2 && exit 2 ;;
     *) tier=${1:+--all} ;;
     esac
+    local resume=
+    if [ "$tier ${1:-}" = "--all --resume" ]; then
+        [ -e "$resumable" ] || { echo "There is nothing to resume: the last tests were not those of --all." >&2 && exit 2; }
+        resume=$1
+        set -- "$(<"$resumable")"
+    fi
+    [[ ${1:-} != -* ]] || { usage >&2 && exit 2; }
     setup_quick
-    begin_tests
+    begin_tests "$resume"
     if [ "$tier" = --long ]; then
         setup_long
         run_long_tier "${1:-.}"
