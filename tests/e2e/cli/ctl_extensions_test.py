@@ -8,6 +8,8 @@ import subprocess
 import time
 from pathlib import Path
 
+import pytest
+
 from crash_lib import find_crashes
 from harness.base import (
     TOCSINCTL,
@@ -205,9 +207,14 @@ def test_tocsinctl_reload_stops_at_the_first_failure():
     assert ctl([a, b], "reload")[0] == 0 and receivers() == ["new", "new"]
 
 
-def test_tocsinctl_name_that_matches_nothing_gets_a_suggestion():
+@pytest.fixture(scope="module")
+def on_call():
+    """Each test of this server uses other alerts, and only one may ping a heartbeat."""
+    return Server(ON_CALL).share()
+
+
+def test_tocsinctl_name_that_matches_nothing_gets_a_suggestion(on_call):
     """Each command runs with a configured name, and again without the name's first letter."""
-    s = Server(ON_CALL)
     for command, name in (
         ("alert top --receiver=%s", "pager"),
         ("alert history --receiver=%s", "pager"),
@@ -215,10 +222,10 @@ def test_tocsinctl_name_that_matches_nothing_gets_a_suggestion():
         ("receiver test %s", "pager"),
         ("silence add A -c x --during=%s", "always"),
     ):
-        assert ctl([s], *(command % name).split())[0] == 0, command
-        code, out, err = ctl([s], *(command % name[1:]).split())
+        assert ctl([on_call], *(command % name).split())[0] == 0, command
+        code, out, err = ctl([on_call], *(command % name[1:]).split())
         assert (code, out) == (1, "") and err.endswith(f'Did you mean "{name}"?\n'), (command, err)
-    assert ctl([s], "alert", "list", "--receiver=pa.*")[0] == 0
+    assert ctl([on_call], "alert", "list", "--receiver=pa.*")[0] == 0
 
 
 ON_CALL = """
@@ -261,39 +268,39 @@ def table_of(server, *argv):
     return [re.split(r"  +", line.strip()) for line in out.splitlines()[1:]]
 
 
-def test_tocsinctl_shows_routes_and_receivers_in_detail():
-    s = Server(ON_CALL)
-    assert ctl([s], "config", "routes", "-o", "extended")[1] == ON_CALL_TREE
-    shown = on_a_terminal(100, f"--url=http://127.0.0.1:{s.port}", "config", "routes")
+def test_tocsinctl_shows_routes_and_receivers_in_detail(on_call):
+    assert ctl([on_call], "config", "routes", "-o", "extended")[1] == ON_CALL_TREE
+    shown = on_a_terminal(100, f"--url=http://127.0.0.1:{on_call.port}", "config", "routes")
     assert shown == ON_CALL_TREE.splitlines()
-    assert table_of(s, "receiver", "list") == [
+    assert table_of(on_call, "receiver", "list") == [
         ["pager", "webhook", "chat after 2m", "yes"],
         ["chat", "none", "none", "yes"],
         ["spare", "none", "none", "no"],
     ]
-    pager = json.loads(ctl([s], "receiver", "list", "-o", "json")[1])[0]
+    pager = json.loads(ctl([on_call], "receiver", "list", "-o", "json")[1])[0]
     assert pager["fallback"] == {"receiver": "chat", "afterSeconds": 120}
 
 
-def test_tocsinctl_lists_alert_as_acknowledged():
-    s = Server(ON_CALL)
-    post_alerts(s.port, alert("Seen"), alert("Unseen"))
-    assert ctl([s], "alert", "ack", "Seen", "-a", "ann")[0] == 0
-    states = {row[0]: row[-1] for row in table_of(s, "alert", "list", "-v")}
+def test_tocsinctl_lists_alert_as_acknowledged(on_call):
+    post_alerts(on_call.port, alert("Seen"), alert("Unseen"))
+    assert ctl([on_call], "alert", "ack", "Seen", "-a", "ann")[0] == 0
+    states = {row[0]: row[-1] for row in table_of(on_call, "alert", "list", "-v")}
     assert states["Seen"].startswith("acknowledged, ends 2") and states["Unseen"] == "active"
 
 
-def test_heartbeat_pinged_by_get_or_form_is_listed_as_ok():
+def test_heartbeat_pinged_by_get_or_form_is_listed_as_ok(on_call):
     """ON_CALL defines the heartbeats backup (90m) and export. A cross-site ping does not count."""
-    s = Server(ON_CALL)
     url = "/api/v2/tocsin/heartbeats/"
-    assert call(s.port, "GET", url + "backup", headers={"Sec-Fetch-Site": "cross-site"})[0] == 403
-    assert table_of(s, "heartbeat", "list")[0][:4] == ["backup", "waiting", "1h30m", "-"]
+    assert (
+        call(on_call.port, "GET", url + "backup", headers={"Sec-Fetch-Site": "cross-site"})[0]
+        == 403
+    )
+    assert table_of(on_call, "heartbeat", "list")[0][:4] == ["backup", "waiting", "1h30m", "-"]
 
     form = {"Content-Type": "application/x-www-form-urlencoded"}
-    assert call(s.port, "GET", url + "backup", headers={"Accept": "text/plain"})[0] == 200
-    assert call(s.port, "POST", url + "export", b"ok", headers=form)[0] == 200
-    assert [row[1] for row in table_of(s, "heartbeat", "list")] == ["ok", "ok"]
+    assert call(on_call.port, "GET", url + "backup", headers={"Accept": "text/plain"})[0] == 200
+    assert call(on_call.port, "POST", url + "export", b"ok", headers=form)[0] == 200
+    assert [row[1] for row in table_of(on_call, "heartbeat", "list")] == ["ok", "ok"]
 
 
 def test_heartbeat_counts_head_but_not_a_resolved_notification():
@@ -414,9 +421,14 @@ def test_tocsinctl_reports_replica_that_never_joined():
     assert ctl([s], "cluster")[0] == 0 and ctl([s], "check", "healthy")[0] == 0
 
 
-def test_labels_cannot_inject_terminal_escapes_into_tocsinctl():
-    s = Server(CONFIG)
-    post_alerts(s.port, alert("Evil", {"a": "\x1b]0;title\x07\x9b2J"}))
+@pytest.fixture(scope="module")
+def any_server():
+    """A server for the tests that do not depend on what else it stores."""
+    return Server(CONFIG).share()
+
+
+def test_labels_cannot_inject_terminal_escapes_into_tocsinctl(any_server):
+    post_alerts(any_server.port, alert("Evil", {"a": "\x1b]0;title\x07\x9b2J"}))
     for verb in (
         "alert",
         "alert -o extended",
@@ -425,13 +437,15 @@ def test_labels_cannot_inject_terminal_escapes_into_tocsinctl():
         "alert watch --count=1 -o extended",
     ):
         shown = "".join(
-            on_a_terminal(200, f"--alertmanager.url=http://127.0.0.1:{s.port}", *verb.split())
+            on_a_terminal(
+                200, f"--alertmanager.url=http://127.0.0.1:{any_server.port}", *verb.split()
+            )
         )
         assert "title" in shown and not re.search("\x1b]|\x07|\x9b", shown), (verb, shown)
 
 
-def test_tocsinctl_output_to_full_disk_fails():
-    url = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}"
+def test_tocsinctl_output_to_full_disk_fails(any_server):
+    url = f"--alertmanager.url=http://127.0.0.1:{any_server.port}"
     with open("/dev/full", "r+b") as full:
         done = subprocess.run(
             [TOCSINCTL, url, "silence", "-o", "json"],
@@ -443,9 +457,9 @@ def test_tocsinctl_output_to_full_disk_fails():
     assert not find_crashes(done.stderr.decode())
 
 
-def test_tocsinctl_long_operation_shows_progress():
+def test_tocsinctl_long_operation_shows_progress(any_server):
     """A terminal gets rising percentages, each of which is erased. A pipe gets no progress."""
-    url, directory = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}", scratch()
+    url, directory = f"--alertmanager.url=http://127.0.0.1:{any_server.port}", scratch()
     samples = "".join(f"m 1 {t}\n" for t in range(20000)) + "# EOF\n"
     for text, verb, more, what in (
         (

@@ -87,7 +87,9 @@ def test_failure_stops_both_lanes_of_the_gate(tree):
     assert code == 1 and out.endswith(" passed, 1 failed\n"), out
     assert "stopped at the failure of dev/unit" in out and "dev-e2e" not in started
     command_line = Path("/proc", (tree / "pid").read_text().strip(), "cmdline")
-    wait_for("the end of the lane", lambda: not command_line.exists() or not command_line.read_text())
+    wait_for(
+        "the end of the lane", lambda: not command_line.exists() or not command_line.read_text()
+    )
 
     code, out, started = dev_test(tree, "--all", "--resume")
     assert (code, started) == (2, {}) and "nothing to resume" in out

@@ -132,6 +132,12 @@ def events(port, query):
     return get_json(port, "/api/v2/tocsin/events?" + query)["events"]
 
 
+@pytest.fixture(scope="module")
+def common():
+    """Each test of this server uses alert names of its own."""
+    return Server(config(strict_sink())).share()
+
+
 def test_alert_explanation_has_right_reason_also_after_kill():
     """Posts one alert for each outcome in OUTCOMES and checks its explanation. Source inhibits
     Target, and the receiver of Dead is unreachable."""
@@ -216,22 +222,21 @@ def test_unsent_alert_is_explained_by_its_rule_with_rule_labels():
     assert re.search(r"rule has matched for \w+ and ", out), out
 
 
-def test_missing_notification_is_explained_with_a_reason():
+def test_missing_notification_is_explained_with_a_reason(common):
     """Rare has a group_interval of 1h, so it is not sent after its silence is deleted. Waits has a
     group_wait of 1h and resolves before its first flush."""
-    server = Server(config(strict_sink()))
-    id = post_silence(server.port, silence({"alertname": "Rare"}, author="ann"))
-    post_alerts(server.port, alert("Rare"), alert("Waits"))
-    on_disk(server, b"by silence " + id.encode())
-    call(server.port, "DELETE", "/api/v2/silence/" + id)
+    id = post_silence(common.port, silence({"alertname": "Rare"}, author="ann"))
+    post_alerts(common.port, alert("Rare"), alert("Waits"))
+    on_disk(common, b"by silence " + id.encode())
+    call(common.port, "DELETE", "/api/v2/silence/" + id)
     true_reason(
-        server.port,
+        common.port,
         "Rare",
         f'No notification was sent. The alert was muted by silence {id} of ann, "c", until 20',
     )
-    post_alerts(server.port, alert("Waits", ends=time.time()))
+    post_alerts(common.port, alert("Waits", ends=time.time()))
     true_reason(
-        server.port,
+        common.port,
         "Waits",
         "No notification was sent while the alert fired: the alert ended before the next flush",
     )
@@ -343,16 +348,15 @@ def test_alert_is_not_shown_as_notified_just_because_its_group_was():
     true_reason(server.port, "Target", "would be muted by an inhibition rule")
 
 
-def test_alert_history_keeps_muting_and_expiry_of_a_past_alert():
-    server = Server(config(strict_sink()))
-    id = post_silence(server.port, silence({"alertname": "Silenced"}, author="ann"))
-    post_alerts(server.port, alert("Silenced"))
-    on_disk(server, b"by silence " + id.encode())
+def test_alert_history_keeps_muting_and_expiry_of_a_past_alert(common):
+    id = post_silence(common.port, silence({"alertname": "Silenced"}, author="ann"))
+    post_alerts(common.port, alert("Silenced"))
+    on_disk(common, b"by silence " + id.encode())
     post_alerts(
-        server.port, alert("Silenced", ends=time.time() - 1), alert("Lapses", ends=time.time() + 3)
+        common.port, alert("Silenced", ends=time.time() - 1), alert("Lapses", ends=time.time() + 3)
     )
     true_reason(
-        server.port,
+        common.port,
         "Silenced",
         f'fired: the alert was silenced. The alert was muted by silence {id} of ann, "c".',
     )
@@ -363,7 +367,7 @@ def test_alert_history_keeps_muting_and_expiry_of_a_past_alert():
         lambda: (
             [
                 e["text"].split()[0]
-                for e in events(server.port, "kind=alert&filter=alertname%3DLapses")
+                for e in events(common.port, "kind=alert&filter=alertname%3DLapses")
             ]
             != ["firing"]
         ),
@@ -700,15 +704,14 @@ def test_inconsistent_or_missing_replicas_are_reported():
     assert replicas(cluster.nodes[0].port)[names[cluster.nodes[0].port]] == []
 
 
-def test_explanation_keeps_acknowledgement_of_resolved_alert():
-    server = Server(config(strict_sink()))
-    post_alerts(server.port, alert("ToNotify"))
-    true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"])
+def test_explanation_keeps_acknowledgement_of_resolved_alert(common):
+    post_alerts(common.port, alert("ToNotify"))
+    true_reason(common.port, "ToNotify", OUTCOMES["ToNotify"])
     assert (
         run(
             [
                 TOCSINCTL,
-                f"--alertmanager.url=http://127.0.0.1:{server.port}",
+                f"--alertmanager.url=http://127.0.0.1:{common.port}",
                 "alert",
                 "ack",
                 "ToNotify",
@@ -717,14 +720,14 @@ def test_explanation_keeps_acknowledgement_of_resolved_alert():
         ).returncode
         == 0
     )
-    assert "The alert is acknowledged by ann" in why(server.port, "ToNotify")["summary"]
+    assert "The alert is acknowledged by ann" in why(common.port, "ToNotify")["summary"]
 
-    post_alerts(server.port, alert("ToNotify", ends=time.time()))
+    post_alerts(common.port, alert("ToNotify", ends=time.time()))
     wait_for(
-        "the resolution", lambda: "The alert resolved at" in why(server.port, "ToNotify")["summary"]
+        "the resolution", lambda: "The alert resolved at" in why(common.port, "ToNotify")["summary"]
     )
-    assert "acknowledged" not in why(server.port, "ToNotify")["summary"]
-    assert "by ann" in wait_entry(server.port, "ToNotify", "acknowledged")
+    assert "acknowledged" not in why(common.port, "ToNotify")["summary"]
+    assert "by ann" in wait_entry(common.port, "ToNotify", "acknowledged")
 
 
 def test_peer_that_was_never_reached_is_named():

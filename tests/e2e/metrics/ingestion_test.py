@@ -101,6 +101,12 @@ def unix_exporter(value, tls=None):
             server.shutdown()
 
 
+@pytest.fixture(scope="module")
+def store():
+    """Each test of this server uses metric names of its own."""
+    return start().share()
+
+
 def test_unix_socket_label_selects_the_connection():
     """Each exporter has its own value. "+ 0" drops the metric name, so results are keyed by job."""
     factory = Factory(scratch())
@@ -238,8 +244,8 @@ def otlp_histogram(name, seconds, bounds, counts, **more):
     return {"name": name, "histogram": {"aggregationTemporality": 2, "dataPoints": [point]}}
 
 
-def test_otlp_exemplars_are_stored_in_time_order():
-    store, now = start(), int(time.time())
+def test_otlp_exemplars_are_stored_in_time_order(store):
+    now = int(time.time())
     shuffled = [otlp_value(now - age, value) for age, value in [(1, 3), (2, 1), (4, 9), (3, 7)]]
     post_otlp(
         store,
@@ -251,30 +257,30 @@ def test_otlp_exemplars_are_stored_in_time_order():
     assert exemplars(store, "size_bucket") == {"5": ["1", "3"], "+Inf": ["9", "7"]}
 
 
-def test_otlp_future_exemplar_does_not_block_later_ones():
-    store, now = start(), int(time.time())
-    post_otlp(store, otlp_sum("jobs", otlp_value(now, 1, exemplars=[otlp_value(now + 3600, 5)])))
-    post_otlp(store, otlp_sum("jobs", otlp_value(now + 1, 2, exemplars=[otlp_value(now, 6)])))
-    assert exemplars(store, "jobs") == {"jobs": ["6"]}
+def test_otlp_future_exemplar_does_not_block_later_ones(store):
+    now = int(time.time())
+    post_otlp(store, otlp_sum("late", otlp_value(now, 1, exemplars=[otlp_value(now + 3600, 5)])))
+    post_otlp(store, otlp_sum("late", otlp_value(now + 1, 2, exemplars=[otlp_value(now, 6)])))
+    assert exemplars(store, "late") == {"late": ["6"]}
 
 
-def test_otlp_trace_id_replaces_attribute_of_that_name():
-    store, now = start(), int(time.time())
+def test_otlp_trace_id_replaces_attribute_of_that_name(store):
+    now = int(time.time())
     attributes = [
         {"key": key, "value": {"stringValue": value}}
         for key, value in [("trace_id", "x" * 100), ("span_id", "own"), ("user", "ada")]
     ]
     exemplar = otlp_value(now, 1, traceId="5c" * 16, filteredAttributes=attributes)
-    post_otlp(store, otlp_sum("jobs", otlp_value(now, 1, exemplars=[exemplar])))
+    post_otlp(store, otlp_sum("traced", otlp_value(now, 1, exemplars=[exemplar])))
     expected = {"trace_id": "5c" * 16, "span_id": "own", "user": "ada"}
-    assert exemplars(store, "jobs", "labels") == {"jobs": [expected]}
+    assert exemplars(store, "traced", "labels") == {"traced": [expected]}
 
 
-def test_otlp_explicit_infinite_bound_gives_one_bucket():
+def test_otlp_explicit_infinite_bound_gives_one_bucket(store):
     """Prometheus 3.14 stores 2 + 3, without the count of the implicit overflow bucket."""
-    store, now = start(), int(time.time())
-    post_otlp(store, otlp_histogram("size", now, [5, "Infinity"], [2, 3, 1]))
-    assert values(store, "size_bucket") == {"5": 2, "+Inf": 5}
+    now = int(time.time())
+    post_otlp(store, otlp_histogram("depth", now, [5, "Infinity"], [2, 3, 1]))
+    assert values(store, "depth_bucket") == {"5": 2, "+Inf": 5}
 
 
 # Remote write
@@ -306,9 +312,9 @@ def histogram(seconds, buckets, bounds=None):
     return field(4, out + field(1, sum(counts)) + field(12, deltas))
 
 
-def test_bucket_index_beyond_int32_is_rejected():
+def test_bucket_index_beyond_int32_is_rejected(store):
     """The first histogram ends at index 2**31 - 1, and the second at 2**31 + 3."""
-    store, now = start(), int(time.time())
+    now = int(time.time())
     assert post_series(store, "fits", histogram(now, [(2**31 - 2, 1), (0, 1)]))[0] == 204
     status, body = post_series(store, "wraps", histogram(now, [(2**31 - 3, 1), (5, 1)]))
     assert status == 400 and b"span number 2 ends at bucket index 2147483651" in body, body

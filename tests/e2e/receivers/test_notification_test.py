@@ -75,14 +75,27 @@ def start(flags=MAY_SEND):
     return Server(config.replace("DIRECTORY", directory), storage=directory, extra=flags), received
 
 
+@pytest.fixture(scope="module")
+def started():
+    server, received = start()
+    return server.share(), received
+
+
+@pytest.fixture
+def common(started):
+    """The shared server, with an empty list. A test notification is sent before the response."""
+    started[1].clear()
+    return started
+
+
 def report(server, receiver, **members):
     status, _, body = call(server.port, "POST", PATH, {"receiver": receiver, **members})
     assert status == 200, body
     return json.loads(body)["integrations"]
 
 
-def test_preview_sends_nothing_and_send_delivers_the_reported_body():
-    server, received = start()
+def test_preview_sends_nothing_and_send_delivers_the_reported_body(common):
+    server, received = common
     [preview] = report(server, "hook", labels={"team": "db"})
     message = json.loads(preview["requests"][0]["body"])
     assert (preview["result"], received) == ("rendered", [])
@@ -113,10 +126,10 @@ def test_sending_without_roles_needs_a_flag():
     assert report(server, "hook")[0]["result"] == "rendered"
 
 
-def test_preview_does_not_reveal_which_guess_is_a_secret():
+def test_preview_does_not_reveal_which_guess_is_a_secret(common):
     """A label lists one wrong guess and several real secrets of the receiver "all". It must appear
     unchanged, because redacting the real ones would confirm them."""
-    server, _ = start()
+    server, _ = common
     guesses = "wrong SECRET-templated SECRET-opsgenie SECRET-header SECRET-rocket SECRET-token"
     for preview in report(server, "all", labels={"guesses": guesses}):
         assert guesses in str(preview), preview
@@ -154,11 +167,11 @@ def test_preview_of_each_integration_uses_placeholders():
         assert preview["result"] == "rendered" and "SECRET" not in str(preview), preview
 
 
-def test_reports_contain_no_secret():
+def test_reports_contain_no_secret(common):
     """Every secret of the configuration starts with SECRET, and the fake services echo each
     request. The secrets must reach them but appear in no report. Only Pushover fails, because its
     proxy is unreachable."""
-    server, received = start()
+    server, received = common
     previews = report(server, "all")
     sent = report(server, "all", send=True)
     assert {i["result"] for i in previews} == {"rendered"}
@@ -220,10 +233,10 @@ receivers:
     assert json.loads(request["body"])["commonLabels"]["alertname"] == "TestNotification"
 
 
-def test_failures_are_reported_without_a_retry():
+def test_failures_are_reported_without_a_retry(common):
     """ "denied" responds with 403 and echoes the request, "typo" uses the undefined template
     "absent", and "mail" has an SMTP server that refuses connections."""
-    server, received = start()
+    server, received = common
     [denied] = report(server, "denied", send=True)
     assert (denied["result"], denied["requests"][0]["status"], len(received)) == ("failed", 403, 1)
     assert "headers" in denied["requests"][0]["response"]
@@ -234,8 +247,8 @@ def test_failures_are_reported_without_a_retry():
     assert "To: a@example.org" in mail["requests"][0]["body"]
 
 
-def test_invalid_requests_name_the_member():
-    server, received = start()
+def test_invalid_requests_name_the_member(common):
+    server, received = common
     for body, status, text in (
         ({}, 400, "receiver"),
         ({"receiver": "hook", "url": "http://elsewhere"}, 400, "url"),
@@ -249,8 +262,8 @@ def test_invalid_requests_name_the_member():
     assert received == []
 
 
-def test_command_prints_the_report_and_exits_with_the_result():
-    server, received = start()
+def test_command_prints_the_report_and_exits_with_the_result(common):
+    server, received = common
     ctl = [TOCSINCTL, f"--url=http://127.0.0.1:{server.port}", "receiver", "test"]
     code, out, err = run([*ctl, "hook", "DiskFull", "team=db", "--annotation=note=x"])
     assert code == 0 and "webhook[0]: rendered" in out and '"alertname":"DiskFull"' in out, err

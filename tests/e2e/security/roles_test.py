@@ -57,6 +57,8 @@ from harness.base import (
 from harness.local_servers import Authority
 from harness.tsdb_lib import write_request
 
+pytestmark = pytest.mark.slow
+
 CROSS_SITE = {"Origin": "https://other.example", "Sec-Fetch-Site": "cross-site"}
 SNAPSHOT = "/api/v1/admin/tsdb/snapshot"
 
@@ -98,6 +100,12 @@ DEPLOYMENTS = {
         for command in ("query", "rule", "store", "compact", "sidecar")
     },
 }
+
+
+@pytest.fixture(scope="module")
+def tokens_only():
+    """A server with one token for each role. Only one of its tests may store anything."""
+    return combined(with_tokens()).share()
 
 
 def test_route_tables_give_every_write_a_role_that_read_lacks():
@@ -177,10 +185,9 @@ def test_every_route_with_every_role_on_every_listener(deployment):
         assert service.stop(DEADLINE) == 0
 
 
-def test_cross_site_browser_can_read_but_not_write_on_any_route():
-    service = combined(with_tokens())
+def test_cross_site_browser_can_read_but_not_write_on_any_route(tokens_only):
     for route in routes():
-        status, _, body = service.request(
+        status, _, body = tokens_only.request(
             route.method, route.path, {**bearer("admin"), **CROSS_SITE}, b""
         )
         is_rejected = status == 403 and (route.method == "HEAD" or body.startswith(b"Cross-site"))
@@ -256,27 +263,25 @@ def test_no_spelling_of_a_request_reaches_a_handler_without_its_role(prefix):
     assert len(service.get("/api/v2/silences")) == 2
 
 
-def test_options_needs_a_role_and_changes_nothing():
+def test_options_needs_a_role_and_changes_nothing(tokens_only):
     """OPTIONS gets 401 without a token and 403 without a role, but any role suffices. The server
     still runs afterwards, so the handler of /-/quit was not called."""
-    service = combined(with_tokens())
     for path, status in ((SNAPSHOT, 204), ("/-/quit", 200), ("/config/v1/rules/n", 200)):
         clients = ({}, bearer("none"), bearer("send"))
-        assert [service.status("OPTIONS", path, h) for h in clients] == [401, 403, status]
-    assert service.status("GET", "/-/ready", bearer("send")) == 200
+        assert [tokens_only.status("OPTIONS", path, h) for h in clients] == [401, 403, status]
+    assert tokens_only.status("GET", "/-/ready", bearer("send")) == 200
 
 
-def test_permitted_requests_take_effect():
-    service = combined(with_tokens())
+def test_permitted_requests_take_effect(tokens_only):
     samples_body = write_request([({"__name__": "m"}, [(int(time.time() * 1000), 7.0)])])
-    assert service.status("POST", "/api/v1/write", bearer("send"), samples_body) == 204
-    assert service.status("POST", "/api/v2/alerts", bearer("send"), [alert("A")]) == 200
+    assert tokens_only.status("POST", "/api/v1/write", bearer("send"), samples_body) == 204
+    assert tokens_only.status("POST", "/api/v2/alerts", bearer("send"), [alert("A")]) == 200
 
     form = {"Content-Type": "application/x-www-form-urlencoded", **bearer("read")}
-    status, _, body = service.request("POST", "/api/v1/query", form, "query=m")
+    status, _, body = tokens_only.request("POST", "/api/v1/query", form, "query=m")
     assert status == 200
     assert json.loads(body)["data"]["result"][0]["value"][1] == "7"
-    assert len(service.get("/api/v2/alerts")) == 1
+    assert len(tokens_only.get("/api/v2/alerts")) == 1
 
 
 @pytest.mark.parametrize(

@@ -49,7 +49,7 @@ from harness.security_lib import (
 )
 from harness.tsdb_lib import write_request
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.slow]
 
 OTHER = "$2b$04$Lno8oHMj.1TE1OvO1SbNp.RfZqZmnLQgRVKvXlIwUfPTHhIa3oAdS"  # another password
 

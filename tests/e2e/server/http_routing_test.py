@@ -12,6 +12,8 @@ import shutil
 import socket
 import urllib.parse
 
+import pytest
+
 from harness.base import Process, Server, call, free_port, scratch, wait_for
 
 PREFIX = "/ops"
@@ -229,8 +231,13 @@ def test_prometheus_cors_matches_upstream_once_origins_are_allowed():
         assert ("access-control-allow-origin" in got) == allowed, (method, path, got)
 
 
-def test_unusual_request_headers_are_parsed_as_in_go():
-    server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
+@pytest.fixture(scope="module")
+def bare():
+    """A server for the tests that store nothing."""
+    return Server("route: {receiver: r}\nreceivers: [{name: r}]\n").share()
+
+
+def test_unusual_request_headers_are_parsed_as_in_go(bare):
     for target, more, status, location in (
         ("http:/-/healthy", "", 200, None),
         ("http://h:x/-/healthy", "", 400, None),
@@ -239,7 +246,7 @@ def test_unusual_request_headers_are_parsed_as_in_go():
         ("//\\other.example/%41", "", 307, "/%5Cother.example/%41"),
         ("/api/v2/status", "Accept: text/html\r\nAccept: */*\r\n", 200, None),
     ):
-        with socket.create_connection(("127.0.0.1", server.port), timeout=20) as connection:
+        with socket.create_connection(("127.0.0.1", bare.port), timeout=20) as connection:
             connection.sendall(f"GET {target} HTTP/1.1\r\nHost: h\r\n{more}\r\n".encode())
             got = http.client.HTTPResponse(connection)
             got.begin()
@@ -250,27 +257,23 @@ def test_unusual_request_headers_are_parsed_as_in_go():
             )
 
 
-def test_redirect_that_is_too_long_gets_a_response():
+def test_redirect_that_is_too_long_gets_a_response(bare):
     """The double slash causes a redirect. In its Location, each quote takes three bytes."""
-    server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
-    assert send_request(server.port, "GET", "/a//" + "a" * 50_000, {})[0] == 307
+    assert send_request(bare.port, "GET", "/a//" + "a" * 50_000, {})[0] == 307
     for path in ("a" * 120_000, '"' * 60_000):
-        assert send_request(server.port, "GET", "/a//" + path, {})[0] == 414
+        assert send_request(bare.port, "GET", "/a//" + path, {})[0] == 414
 
 
-def test_long_http_headers_get_a_response_on_a_reused_connection():
+def test_long_http_headers_get_a_response_on_a_reused_connection(bare):
     """Each long request follows a POST on the same connection, and is repeated on a new one."""
-    server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
-    bystanders = [
-        http.client.HTTPConnection("127.0.0.1", server.port, timeout=20) for _ in range(4)
-    ]
+    bystanders = [http.client.HTTPConnection("127.0.0.1", bare.port, timeout=20) for _ in range(4)]
     for target, headers in (
         ("?" + "q" * 50_000, {}),
         ("", {"X-Long": "h" * 50_000}),
         ("", {"Cookie": "c=" + "c" * 20_000}),
         ("", {"Cookie": "; ".join(["c=" + "c" * 30] * 400)}),
     ):
-        kept = http.client.HTTPConnection("127.0.0.1", server.port, timeout=20)
+        kept = http.client.HTTPConnection("127.0.0.1", bare.port, timeout=20)
         for connection in bystanders + [kept]:
             connection.request(
                 "POST",
@@ -281,4 +284,4 @@ def test_long_http_headers_get_a_response_on_a_reused_connection():
             assert connection.getresponse().read() == b""
         kept.request("GET", "/-/healthy" + target, headers=headers)
         assert kept.getresponse().status == 200
-        assert send_request(server.port, "GET", "/-/healthy" + target, headers)[0] == 200
+        assert send_request(bare.port, "GET", "/-/healthy" + target, headers)[0] == 200

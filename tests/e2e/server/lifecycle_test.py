@@ -36,6 +36,8 @@ from harness.base import (
     wait_for,
 )
 
+pytestmark = pytest.mark.slow
+
 CONFIG = """
 route: {receiver: hook, group_by: [alertname], group_wait: 0s, group_interval: 10m, repeat_interval: 1h}
 receivers:
@@ -68,6 +70,12 @@ def read_response(connection):
         if not piece:
             return out
         out += piece
+
+
+@pytest.fixture(scope="module")
+def quiet():
+    """A server for the tests that neither stop nor reload it."""
+    return Server(QUIET).share()
 
 
 # ---- shutdown ----
@@ -915,8 +923,7 @@ def test_get_requests_over_the_limit_are_rejected_as_upstream():
     assert call(server.port, "GET", "/-/healthy").status == 200
 
 
-def test_half_closing_http_clients_all_get_responses():
-    server = Server(QUIET)
+def test_half_closing_http_clients_all_get_responses(quiet):
     body = json.dumps([alert("A")])
     requests = [
         f"GET /api/v2/alerts HTTP/1.1\r\nHost: x\r\n{close}\r\n"
@@ -930,7 +937,7 @@ def test_half_closing_http_clients_all_get_responses():
     responses = []
 
     def send_request(text):
-        with socket.create_connection(("127.0.0.1", server.port), timeout=20) as connection:
+        with socket.create_connection(("127.0.0.1", quiet.port), timeout=20) as connection:
             connection.sendall(text.encode())
             connection.shutdown(socket.SHUT_WR)
             got = b""
@@ -954,30 +961,26 @@ def test_half_closing_http_clients_all_get_responses():
     }
 
 
-def test_url_paths_are_cleaned_as_upstream_does():
-    server = Server(QUIET)
-    assert call(server.port, "GET", "/api/v2/alerts/").status == 200
+def test_url_paths_are_cleaned_as_upstream_does(quiet):
+    assert call(quiet.port, "GET", "/api/v2/alerts/").status == 200
     for dirty, clean in (
         ("//metrics", "/metrics"),
         ("/api/v2/../v2/status?a=b", "/api/v2/status?a=b"),
         ("/./-//ready", "/-/ready"),
         ("/../..//", "/"),
     ):
-        status, headers, _ = call(server.port, "GET", dirty)
+        status, headers, _ = call(quiet.port, "GET", dirty)
         assert (status, headers.get("location")) == (307, clean), (dirty, status, headers)
 
 
-def test_metrics_are_compressed_on_request():
-    server = Server(QUIET)
-    status, headers, body = call(
-        server.port, "GET", "/metrics", headers={"Accept-Encoding": "gzip"}
-    )
+def test_metrics_are_compressed_on_request(quiet):
+    status, headers, body = call(quiet.port, "GET", "/metrics", headers={"Accept-Encoding": "gzip"})
     text = gzip.decompress(body)
     assert status == 200
     assert headers["content-encoding"] == "gzip"
     assert b"alertmanager_build_info{" in text
     assert len(body) * 3 < len(text), (len(body), len(text))
-    assert "content-encoding" not in call(server.port, "GET", "/metrics").headers
+    assert "content-encoding" not in call(quiet.port, "GET", "/metrics").headers
 
 
 def test_query_log_has_ipv6_client_without_brackets():
@@ -1340,16 +1343,15 @@ def test_thanos_components_check_data_directory_and_log_as_thanos():
         )
 
 
-def test_build_info_metric_names_the_commit():
+def test_build_info_metric_names_the_commit(quiet):
     commit = re.search(r"revision: (.*)\)", run([TOCSIN, "--version"]).stdout)[1]
     assert any(
         name.startswith("tocsin_build_info") and f'revision="{commit}"' in name
-        for name in samples(Server(QUIET).port)
+        for name in samples(quiet.port)
     )
 
 
-def test_scraping_metrics_during_failed_start_is_safe():
-    first = Server(QUIET)
+def test_scraping_metrics_during_failed_start_is_safe(quiet):
 
     def send_request(server):
         while server.alive():
@@ -1360,8 +1362,8 @@ def test_scraping_metrics_during_failed_start_is_safe():
 
     # Each case makes one component fail. In combined mode, only alerting can fail the start.
     for alerting, storage, flags in 3 * [
-        (QUIET, first.directory, []),
-        ("", None, [f"--grpc-address=127.0.0.1:{first.port}"]),
+        (QUIET, quiet.directory, []),
+        ("", None, [f"--grpc-address=127.0.0.1:{quiet.port}"]),
     ]:
         server = Server(
             alerting + "scrape_configs: []\n",
