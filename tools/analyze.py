@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Runs cppcheck on src/ and reports errors, warnings and portability problems.
 
-usage: tools/analyze.py [PATH...]
+usage: tools/analyze.py [PATH... | --changed]
+
+With --changed, it analyzes only the sources that tools/changed-files lists.
 
 Prints each finding and ends with "N passed, N failed", counting files. Unchanged files are not
 analyzed again. A file that cppcheck cannot parse fails, because none of it was checked. It cannot
@@ -108,7 +110,15 @@ def main():
     if not shutil.which("cppcheck"):
         print("SKIP: optional program is missing: cppcheck")
         sys.exit(77)
-    sources = [path for path in tracked(*sys.argv[1:] or ["src"]) if path.endswith((".c", ".cc"))]
+    if sys.argv[1:] == ["--changed"]:
+        command = ["tools/changed-files", "src"]
+        paths = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+    else:
+        paths = tracked(*sys.argv[1:] or ["src"])
+    sources = [path for path in paths if path.endswith((".c", ".cc"))]
+    if not sources:
+        print("0 passed, 0 failed")
+        return
     os.makedirs(os.path.join(ROOT, "build", "cppcheck"), exist_ok=True)
     with open(os.path.join(ROOT, "build/cppcheck/macros.h"), "w", encoding="ascii") as header:
         header.write(MACROS)

@@ -142,7 +142,8 @@ def main(places, shows_costs, notes):
                     counts = re.findall(
                         r"^(\d+) passed, 0 failed", test.findtext("system-out") or "", re.M
                     )
-                    if not counts or counts[-1] == "0":
+                    may_be_empty = test.get("name").endswith(".changed")
+                    if not counts or (counts[-1] == "0" and not may_be_empty):
                         found = [Result(test.get("name"), "failed", "The program checked nothing.")]
                     items[kind] += int(counts[-1]) if counts else 0
                 found = [reject_unexpected_skip(result) for result in found]

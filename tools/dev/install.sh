@@ -22,11 +22,11 @@ lint_packages=(clang-tidy-19 shellcheck:shellcheck)
 release_packages=(patchelf:patchelf fakeroot:fakeroot rpm:rpmbuild umoci:umoci skopeo:skopeo busybox)
 gate_packages=(
     iproute2:ip nftables:nft procps:pgrep curl:curl file:file zsh:zsh fish:fish busybox:busybox jq:jq groff-base:groff
-    apache2-utils:htpasswd chromium:chromium chromium-driver:chromedriver "${format_packages[@]}" "${lint_packages[@]}"
+    cppcheck:cppcheck apache2-utils:htpasswd chromium:chromium chromium-driver:chromedriver "${format_packages[@]}" "${lint_packages[@]}"
     libidn12 libnsl2 netbase # for the test with Exim
 )
 extended_packages=(
-    cppcheck:cppcheck libclang-rt-19-dev zookeeper patchelf:patchelf fakeroot:fakeroot
+    libclang-rt-19-dev zookeeper patchelf:patchelf fakeroot:fakeroot
     debootstrap:debootstrap e2fsprogs:mkfs.ext4
 )
 long_packages=(

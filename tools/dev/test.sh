@@ -175,10 +175,10 @@ run_gate() {
 }
 
 # run_all REGEX skips the steps that have passed, which begin_tests forgets unless the run resumes.
-# The gate's seeds are among those of the extended tier.
+# The gate's seeds and changed files are among those of the extended tier.
 run_all() {
     local earlier
-    selection=(-R "$1" -E '^sim_.*[.]gate$')
+    selection=(-R "$1" -E '^sim_.*[.]gate$|[.]changed$')
     mkdir -p "$(dirname "$resumable")"
     echo "$1" >"$resumable"
     earlier=$(cat build/*/reports/*.passed 2>/dev/null) || true

@@ -135,3 +135,29 @@ def test_exemption_follows_a_move_but_cannot_be_added(tree):
     add_exemption(tree, "src/new.c")
     code, out = lint(tree, "src/new.c")
     assert code == 1 and "src/new.c is new" in out, out
+
+
+def test_changed_files_differ_from_the_release_and_are_not_exempt(tmp_path):
+    def changed(tree):
+        code, out, err = run([Path(ROOT, "tools/changed-files"), "src"], cwd=tree)
+        assert code == 0, err
+        return sorted(out.split()), "every file counts as changed" in err
+
+    write(tmp_path, {f"src/{name}.c": name for name in ("same", "edited", "deleted", "old")})
+    write(tmp_path, {".lint-exempt": "src/old.c\n", ".release-commit": "0" * 40})
+    assert changed(tmp_path) == (["src/deleted.c", "src/edited.c", "src/same.c"], True)
+
+    git(tmp_path, "init")
+    git(tmp_path, "add", ".")
+    git(tmp_path, "commit", "--message=release")
+    write(tmp_path, {".release-commit": run(["git", "rev-parse", "HEAD"], cwd=tmp_path).stdout})
+    assert changed(tmp_path) == ([], False)
+
+    write(tmp_path, {"src/edited.c": "", "src/old.c": ""})
+    (tmp_path / "src/deleted.c").unlink()
+    git(tmp_path, "commit", "--all", "--message=change")
+    write(tmp_path, {"src/untracked.c": ""})
+    assert changed(tmp_path) == (["src/edited.c", "src/untracked.c"], False)
+
+    git(tmp_path, "clone", "--depth=1", tmp_path.as_uri(), "shallow")
+    assert changed(tmp_path / "shallow") == (["src/edited.c", "src/same.c"], True)

@@ -41,6 +41,7 @@ from harness.base import (
 from harness.tsdb_lib import write
 from harness.ui_lib import HOSTILE, Browser, LoginProxy, UiServer
 
+# The gate runs one test for each section of the navigation. They share the browser and the servers.
 pytestmark = [pytest.mark.extended, pytest.mark.busy, pytest.mark.slow]
 
 PAGES = (
@@ -167,6 +168,7 @@ def in_browser(test):
     return run
 
 
+@pytest.mark.gate
 @in_browser
 def test_ui_notification_link_opens_the_group_for_acknowledgement(fixture, browser):
     """The fixture has five DiskFull alerts, db0 to db4, for the receiver "oncall". Their summary
@@ -553,6 +555,7 @@ def test_ui_acknowledge_dialog_covers_only_the_listed_alerts(fixture, browser):
     browser.see("No active silences")
 
 
+@pytest.mark.gate
 @in_browser
 def test_ui_history_marks_notifications_with_several_alert_names(fixture, browser):
     """One notification covers 14 alert names, and must be marked in the row of each."""
@@ -681,6 +684,7 @@ def test_ui_unnamed_replica_is_shown_by_address(fixture, browser):
     browser.find(".pill", there + " has left the cluster")
 
 
+@pytest.mark.gate
 @in_browser
 def test_ui_routing_tree_links_to_alerts_with_activity_bars(fixture, browser):
     """team=db is routed to "db+(eu)", and another route has the fixture's five DiskFull alerts. The
@@ -917,6 +921,7 @@ def test_ui_query_is_typed_run_and_shared(fixture, browser):
     browser.find(".chart canvas")
 
 
+@pytest.mark.gate
 @in_browser
 def test_ui_rule_shows_graph_and_dropped_target_shows_cause(fixture, browser):
     """The fixture's rule TargetDown fires for 127.0.0.2:1. The relabeling of the job "spare" sets
