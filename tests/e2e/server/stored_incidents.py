@@ -6,7 +6,7 @@ DIRECTORY has the program tocsin of that commit. The result is stored/incidents/
 the data after kill -9. Each alert name stands for one state:
 
     Held     It has paged, and its target cannot be scraped.
-    Ended    It has paged, and has ended under a silence.
+    Ended    It has paged, and has ended under a silence. Since format 5, its resolution was sent.
     Owed     Its mail has reached FIRST, and is owed to SECOND.
     Omitted  Its member a has paged and is silenced. A later page for b has left it out.
 """
@@ -104,7 +104,8 @@ def write_incidents(tocsin, home):
     time.sleep(3)  # The flushes and the deferred writes are done.
 
     assert "no data since" in str(get_json(port, "/api/v2/tocsin/why?filter=alertname%3DHeld"))
-    assert len(neighbours.sink.calls) == 4, notifications(neighbours.sink)
+    sent = [n for n in notifications(neighbours.sink) if n != ["team", "Ended", "resolved"]]
+    assert len(sent) == 4, sent
     (home / "time.txt").write_text(str(time.time()))
     server.kill()
     (home / "alerts/tocsin.lock").write_text("")  # It names the host.

@@ -1,6 +1,6 @@
 """Opens the data that earlier releases have stored: format 1 is from 8926aff7, format 2 from 0b426c95,
-format 3 from 65bf467a and format 4 from a295f7ff1. The expected values are those releases' own
-answers. See stored_data.py.
+format 3 from 65bf467a, format 4 from a295f7ff1 and format 5 from 9f4efa8c6. The expected values are
+those releases' own answers. See stored_data.py.
 """
 
 import fcntl
@@ -20,6 +20,7 @@ from harness.base import (
     get_json,
     post_alerts,
     run,
+    samples,
     scratch,
     wait_for,
 )
@@ -27,6 +28,7 @@ from harness.cluster_lib import Clock
 from harness.protobuf_lib import unsnappy
 from stored_data import PATH_FLAGS, STORED, configuration, notifications, read_answers, start
 from stored_incidents import INCIDENTS, SECOND, Neighbours
+from stored_on_call import ON_CALL, wait_notified, write_configuration
 
 
 def list_cases():
@@ -192,7 +194,55 @@ def test_open_incidents_continue_and_are_closed(path):
     listed = {a["labels"]["member"]: a["status"] for a in neighbours.sink.bodies()[-1]["alerts"]}
     assert listed == {"a": "resolved", "b": "firing"}
 
+    # Without its hold, the alert would have ended within this many evaluations.
+    def evaluations():
+        return sum(n for name, n in samples(port).items() if "rule_evaluations_total" in name)
+
+    wait_for("six evaluations", lambda: evaluations() >= 6, deadline=40)
+    assert "Held" in by_name(get_json(port, "/api/v2/alerts"))
+    assert len(neighbours.sink.calls) == 2
+
     neighbours.target.status, neighbours.target.body = 200, b"broken 0\n"
     neighbours.wait_notified("team", "Held", "resolved")
     assert len(neighbours.sink.calls) == 3
     assert [mail["to"] for mail in neighbours.smtp.mails] == [[f"TO:<{SECOND}>"]]
+
+
+@pytest.mark.parametrize("path", sorted(ON_CALL.glob("*.tar.xz")), ids=lambda path: path.name)
+def test_override_applies_and_open_pages_get_their_resolutions(path):
+    """stored_on_call.py describes the data. The expected messages follow from docs/guides/on-call.md
+    and from "Resolve muted alerts" in docs/guides/silences.md.
+    """
+    home, clock, sink = Path(scratch()), Clock(), Sink()
+    with tarfile.open(path) as archive:
+        archive.extractall(home)
+    times = json.loads((home / "times.json").read_text())
+    write_configuration(home, sink, times["configured"])
+    skew = math.ceil(times["killed"] + 2 - time.time())
+    clock.skew(skew)
+    _, port = start(TOCSIN, home, PATH_FLAGS, clock.env)
+    expected = []
+
+    def expect(*messages):
+        for message in messages:
+            wait_notified(sink, *message)
+        expected.extend(messages)
+        assert notifications(sink) == sorted(expected)
+
+    def post(name, ends_in):
+        post_alerts(
+            port, alert(name, starts=times["configured"] - 60, ends=time.time() + skew + ends_in)
+        )
+
+    for name in "HandedOver", "Muted", "New":
+        post(name, ends_in=3600)
+    expect(["failing", "Unconfirmed", "resolved"], ["third", "New", "firing"])
+
+    post("Muted", ends_in=0)
+    expect(["pager", "Muted", "resolved"])
+    post("HandedOver", ends_in=0)
+    expect(["first", "HandedOver", "resolved"], ["third", "HandedOver", "resolved"])
+
+    [override] = get_json(port, "/api/v2/tocsin/oncall")[0]["overrides"]
+    assert call(port, "DELETE", "/api/v2/tocsin/oncall/overrides/" + override["id"]).status == 200
+    expect(["first", "New", "firing"])
