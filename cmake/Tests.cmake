@@ -219,9 +219,13 @@ if(BUILD_KIND STREQUAL "debug")
   register_test(lint_sources lint gate COMMAND tools/lint --build ${PROJECT_BINARY_DIR})
   register_test(lint_cppcheck lint extended COMMAND python3 tools/analyze.py)
   register_test(lint_readability lint extended COMMAND tools/check-readability ${PROJECT_BINARY_DIR})
+  register_test(lint_cppcheck.changed lint gate COMMAND python3 tools/analyze.py --changed)
+  register_test(lint_readability.changed lint gate COMMAND tools/check-readability ${PROJECT_BINARY_DIR} --changed)
   register_test(lint_format format gate COMMAND tools/format --check)
   register_test(lint_manual format gate COMMAND tools/build-manual)
-  set_tests_properties(lint_sources lint_cppcheck lint_readability lint_format lint_manual PROPERTIES SKIP_RETURN_CODE 77)
+  set_tests_properties(lint_sources lint_cppcheck lint_readability lint_cppcheck.changed lint_readability.changed
+    lint_format lint_manual PROPERTIES SKIP_RETURN_CODE 77)
+  set_tests_properties(lint_cppcheck lint_cppcheck.changed PROPERTIES RESOURCE_LOCK cppcheck_cache)
 endif()
 
 # ---- End-to-end tests: tests/e2e/<subject>/<name>_test.py is the test e2e_<name>_test ----
@@ -315,6 +319,9 @@ foreach(source IN LISTS sources)
     register_pytest(e2e_${name}.${other_tier} ${other_tier} ${source} "${selection} and ${other_tier}"
       TOCSIN_CASES=${TOCSIN_CASES})
     string(APPEND selection " and not ${other_tier}")
+    if(other_tier STREQUAL "gate")
+      set_tests_properties(e2e_${name}.gate PROPERTIES COST 1000) # The rest of its module is too slow for the gate.
+    endif()
   endif()
   register_pytest(e2e_${name} ${tier} ${source} ${selection} TOCSIN_CASES=${TOCSIN_CASES})
 
