@@ -195,8 +195,8 @@ function(register_simulation name quick gate sanitized optimized long)
 endfunction()
 
 #                   name                    quick gate sanitized optimized long
-register_simulation(replica_sim             10    250  50        1000      20000 --jobs 1)
-register_simulation(replica_sim.mute_action 3     50   10        200       5000  --mute-action --jobs 1)
+register_simulation(replica_sim             10    250  50        1000      5000  --jobs 1)
+register_simulation(replica_sim.ignore      3     50   10        200       20000 --ignore-muted --jobs 1)
 register_simulation(path_sim                1     2    5         200       5000  --jobs 1)
 register_simulation(path_sim.sequences      56    6000 400       33612     0     --events=4 --jobs 1)
 register_simulation(path_sim.five_events    0     0    0         0         235296 --events=5 --jobs 1)

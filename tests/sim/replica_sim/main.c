@@ -6,8 +6,9 @@
  *
  * The first form runs N seeds and prints a summary. The second prints the trace of one seed.
  *
- * With --mute-action as the first argument, the receivers get the resolutions of muted alerts, and
- * users write more silences.
+ * The receivers get the resolutions of muted alerts, as by default. They have `mute_action: ignore`
+ * in a cluster with Alertmanager, and in every seed if the first argument is --ignore-muted. Users
+ * then write fewer silences.
  *
  * A seed selects the size of the cluster, its settings and a set of fault kinds. Most seeds use few
  * kinds or none, because the judge tolerates more with each fault. A run has three phases:
@@ -32,7 +33,7 @@
 /* The options, and the results of all seeds. */
 static size_t selected_alert = ALERTS;
 static struct period selected_period = { 0, NEVER };
-static bool has_mute_action;
+static bool ignores_muted;
 static struct summary *summary;
 
 static void choose_short_timers(struct scenario *scenario, struct rng *rng)
@@ -109,9 +110,7 @@ static void choose_scenario(struct sim *sim)
     scenario->is_combined = random_one_in(rng, 2) && !scenario->alertmanagers;
 
     /* Alertmanager sends no muted resolutions. */
-    scenario->mute_action = has_mute_action;
-    if (scenario->mute_action)
-        scenario->alertmanagers = 0;
+    scenario->mute_action = !ignores_muted && !scenario->alertmanagers;
     sim->history.scenario = *scenario;
 }
 
@@ -128,7 +127,9 @@ static void print_scenario(const struct scenario *scenario)
     for (enum fault_kind kind = 0; kind < FAULT_KINDS; kind++)
         if (scenario->faults & BIT(kind))
             printf(" %s", fault_name(kind));
-    printf("%s%s%s%s\n", scenario->faults ? "" : " none", scenario->is_combined ? "; combined" : "",
+    printf("%s%s%s%s%s\n", scenario->faults ? "" : " none",
+           scenario->is_combined ? "; combined" : "",
+           scenario->mute_action ? "" : "; mute_action: ignore",
            scenario->pair_has_one_url ? "; one URL" : "",
            scenario->pair_is_split ? "; split pair" : "");
 }
@@ -171,9 +172,9 @@ static void run_phases(struct sim *sim)
     sim->history.end_ms = sim->now_ms;
 }
 
-/* Runs and judges one seed, and returns the verdict. With `verbose`, it traces the alert that
- * --alert selects, or all alerts. */
-static struct verdict simulate(uint64_t seed, bool verbose)
+/* Runs and judges one seed, and returns the verdict and the scenario. With `verbose`, it traces the
+ * alert that --alert selects, or all alerts. */
+static struct verdict simulate(uint64_t seed, bool verbose, struct scenario *scenario)
 {
     struct sim *sim = MEM_NEW(struct sim);
     alert_set explained = 0;
@@ -188,6 +189,7 @@ static struct verdict simulate(uint64_t seed, bool verbose)
     sim->scenario.seed = seed;
     arena_init(&sim->arena, ARENA_NO_LIMIT);
     choose_scenario(sim);
+    *scenario = sim->scenario;
     sim->nodes = arena_alloc_array(&sim->arena, sim->scenario.nodes, sizeof *sim->nodes);
     for (size_t i = 0; i < sim->scenario.nodes; i++)
         node_init(sim, i);
@@ -211,13 +213,14 @@ static struct verdict simulate(uint64_t seed, bool verbose)
     return verdict;
 }
 
-static const struct expected_failure *find_expected_failure(uint64_t seed)
+static const struct expected_failure *find_expected_failure(const struct scenario *scenario)
 {
     for (size_t i = 0; i < ARRAY_LEN(expected_failures); i++) {
         const struct expected_failure *expected = &expected_failures[i];
-        const uint64_t *seeds = has_mute_action ? expected->mute_action_seeds : expected->seeds;
+        const uint64_t *seeds =
+            scenario->mute_action ? expected->mute_action_seeds : expected->seeds;
         for (size_t k = 0; k < EXPECTED_SEEDS_MAX && seeds[k]; k++)
-            if (seeds[k] == seed)
+            if (seeds[k] == scenario->seed)
                 return expected;
     }
     return NULL;
@@ -225,8 +228,9 @@ static const struct expected_failure *find_expected_failure(uint64_t seed)
 
 static bool passes(uint64_t seed, bool verbose)
 {
-    const struct verdict verdict = simulate(seed, verbose);
-    const struct expected_failure *expected = find_expected_failure(seed);
+    struct scenario scenario;
+    const struct verdict verdict = simulate(seed, verbose, &scenario);
+    const struct expected_failure *expected = find_expected_failure(&scenario);
     if (!expected)
         return !verdict.failed;
 
@@ -261,8 +265,8 @@ int main(int argc, char **argv)
     while (argc > 2 && parse_trace_option(str_c(argv[argc - 2]), str_c(argv[argc - 1])))
         argc -= 2;
 
-    has_mute_action = argc > 1 && str_eq(str_c(argv[1]), STR("--mute-action"));
-    if (has_mute_action) {
+    ignores_muted = argc > 1 && str_eq(str_c(argv[1]), STR("--ignore-muted"));
+    if (ignores_muted) {
         argc--;
         argv++;
     }
@@ -271,7 +275,7 @@ int main(int argc, char **argv)
     log_configure(LOG_ERROR, LOG_LOGFMT);
     summary = summary_new();
 
-    const char *program = has_mute_action ? "replica_sim --mute-action" : "replica_sim";
+    const char *program = ignores_muted ? "replica_sim --ignore-muted" : "replica_sim";
     const int status = seeds_main(argc, argv, program, /*seeds=*/200, passes);
     return summary_print(summary) ? status : 1;
 }
