@@ -221,6 +221,7 @@ if(BUILD_KIND STREQUAL "debug")
   register_test(lint_readability lint extended COMMAND tools/check-readability ${PROJECT_BINARY_DIR})
   register_test(lint_cppcheck.changed lint gate COMMAND python3 tools/analyze.py --changed)
   register_test(lint_readability.changed lint gate COMMAND tools/check-readability ${PROJECT_BINARY_DIR} --changed)
+  register_test(lint_planted_faults format gate COMMAND python3 tests/planted_faults.py --check)
   register_test(lint_format format gate COMMAND tools/format --check)
   register_test(lint_manual format gate COMMAND tools/build-manual)
   set_tests_properties(lint_sources lint_cppcheck lint_readability lint_cppcheck.changed lint_readability.changed

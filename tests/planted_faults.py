@@ -1,16 +1,22 @@
 #!/usr/bin/env python3
-"""Measures how many planted protocol faults the cluster simulator detects on its own.
+"""Measures whether the simulators and the unit tests detect planted faults.
 
 Each fault changes one rule in the alert state, the restore, deduplication, escalation or the sender
-order. The program compiles a changed copy of that file, links it into a copy of the simulator and
-runs seeds until one fails. If none does, a unit test must detect the fault. The program does not
-modify the source tree. It also fails if the simulator misses more than five faults, or if the text
-that a fault replaces is no longer in the source.
+order. The program compiles a changed copy of that file, and links it into copies of the test
+programs. It does not modify the source tree.
+
+A fault can name the programs that must each detect it. Any other is for the cluster simulator, which
+runs seeds until one fails. If none does, a unit test must detect the fault, and that may happen to
+five faults at most.
+
+--check builds nothing. It lists each fault whose text is not in its file exactly once.
 
 tests/mutate.py is different: it draws its faults at random, and any test may detect them.
 """
 
 import argparse
+import collections
+import functools
 import json
 import pathlib
 import re
@@ -19,18 +25,27 @@ import subprocess
 import sys
 import tempfile
 
+ROOT = pathlib.Path(__file__).resolve().parent.parent
 SIMULATOR = "sim/sim_replica_sim"
+PATH_SIMULATOR = "sim/sim_path_sim"
 MISSED_MAX = 5
+
+# The simulators run with the arguments and this column of seeds from cmake/Tests.cmake.
+SIZES = {SIMULATOR: "optimized", PATH_SIMULATOR: "gate"}
+COLUMNS = ["quick", "gate", "sanitized", "optimized", "long"]
 
 # These cover the rules whose effect is too rare for the simulator, or within its tolerance.
 UNIT_TESTS = {
-    "alert/reports.c": "unit/unit_alert_reports_test",
-    "alert/rule_groups.c": "unit/unit_alert_reports_test",
-    "alert/store.c": "unit/unit_alert_reports_test",
-    "notify/pipeline/turn.c": "unit/unit_notify_turn_test",
+    "alert/reports.c": "unit/unit_alert reports_test",
+    "alert/rule_groups.c": "unit/unit_alert reports_test",
+    "alert/store.c": "unit/unit_alert reports_test",
+    "notify/pipeline/turn.c": "unit/unit_notify turn_test",
 }
 
-# Each entry has a description, a file below src/, the text to replace and its replacement.
+# The path is below src/. `old` is the text to replace, in which white space is ignored. `judges` has
+# simulators, and unit programs with the name of a test file.
+Fault = collections.namedtuple("Fault", "description path old new judges", defaults=[()])
+
 FAULTS = [
     (
         "state: the report that arrives last wins",
@@ -65,8 +80,8 @@ FAULTS = [
     (
         "copies: an expired copy is resolved at once",
         "alert/reports.c",
-        "max_i64(set->local.stale_until, held_until)",
-        "held_until",
+        "status.stale_until = set->local.stale_until;",
+        "",
     ),
     (
         "copies: a copy stays stale for too long",
@@ -77,8 +92,8 @@ FAULTS = [
     (
         "copies: a stale alert is notified",
         "notify/pipeline/stages.c",
-        "if (notify_is_absent(delivery, i)) return ALERT_STALE;",
-        "if (notify_is_absent(delivery, i)) return ALERT_FIRING;",
+        "if (state == ALERT_STALE ||",
+        "if (state == ALERT_STALE && !alert->muted) return ALERT_FIRING; if (state == ALERT_STALE ||",
     ),
     (
         "copies: a restored alert does not inhibit",
@@ -101,8 +116,8 @@ FAULTS = [
     (
         "copies: a resolution from before a restart is never sent",
         "notify/pipeline/stages.c",
-        "ALERT_END_ORIGINAL || may_be_open(entry, alert)",
-        "ALERT_END_ORIGINAL",
+        "standing != STANDING_CLOSED || may_be_open",
+        "is_original_end && standing != STANDING_CLOSED",
     ),
     (
         "copies: the resolution of an alert that was muted is not sent",
@@ -131,7 +146,7 @@ FAULTS = [
     (
         "state: an acknowledgement covers later incidents",
         "silence/ack.c",
-        "&& names_incident(list->v[i], incident)",
+        "&& ack_names_incident(entry->starts_at, ack->created_at, incident)",
         "",
     ),
     (
@@ -154,14 +169,14 @@ FAULTS = [
     ),
     (
         "deduplication: an undelivered resolution hides the next incident",
-        "alert/reports.c",
-        "reopen(set, now, route);",
-        ";",
+        "notify/pipeline/amendments.c",
+        "open_alerts_move(scratch, &entry, sent.resolved, STANDING_CURRENT, STANDING_PAGED)",
+        "false",
     ),
     (
         "deduplication: a partial resolution is not sent",
-        "notify/pipeline/dedup.c",
-        "input->send_resolved && !resolved_logged",
+        "notify/pipeline/open_alerts.c",
+        "input->send_resolved && has_resolution",
         "false",
     ),
     (
@@ -197,8 +212,8 @@ FAULTS = [
     (
         "escalation: steps start again without the primary receiver",
         "notify/pipeline/stages.c",
-        "flush->select || !state.steps.closed_at",
-        "flush->select || !state.postponed_step",
+        "|| !state.steps.closed_at",
+        "|| !state.postponed_step",
     ),
     (
         "escalation: a muted step is not postponed",
@@ -209,14 +224,14 @@ FAULTS = [
     (
         "escalation: an acknowledgement does not stop the steps",
         "dispatch/derived.c",
-        "!(group->route->step && is_acknowledged(dispatcher, slot))",
+        "!(is_stopped_by_ack && is_acknowledged(dispatcher, slot))",
         "true",
     ),
     (
         "escalation: a success does not cancel the fallback",
         "dispatch/derived.c",
-        "if (notify_flush_ok(flush))",
-        "if (false)",
+        "notify_flush_ok(flush) || group->is_off_duty",
+        "group->is_off_duty",
     ),
     (
         "sender order: an unresponsive peer is not skipped",
@@ -242,24 +257,68 @@ FAULTS = [
         "if (reports.any_ready && (turn->has_failed ||",
         "if (false && (turn->has_failed ||",
     ),
+    (
+        "open alerts: an alert that a notification omits is forgotten",
+        "notify/pipeline/open_alerts.c",
+        "with_members(arena, paged, listed_firing(previous), /*is_member=*/true)",
+        "paged",
+        [PATH_SIMULATOR, "unit/unit_dispatch mute_action_test"],
+    ),
+    (
+        "open alerts: an unconfirmed page is not recorded",
+        "notify/pipeline/amendments.c",
+        "open_alerts_move(scratch, &entry, sent.firing, STANDING_CLOSED, STANDING_ATTEMPTED)",
+        "false",
+        [PATH_SIMULATOR, "unit/unit_dispatch muted_ends_test"],
+    ),
+    (
+        "open alerts: a resolution that Alertmanager has sent is ignored",
+        "notify/pipeline/open_alerts.c",
+        "&& !notify_has_hash(entry->resolved, entry->resolved_count, alert)",
+        "",
+        ["unit/unit_notify dedup_test"],
+    ),
+    (
+        "rotation: the incoming member is not flushed at the hand-over",
+        "dispatch/derived.c",
+        "flush_at(dispatcher, group, shift.until);",
+        ";",
+        [PATH_SIMULATOR, "unit/unit_dispatch rotation_test"],
+    ),
 ]
 
 
-def plant(source, old, new):
-    """Returns the text of the file with the fault. Differences in white space are ignored."""
-    pattern = r"\s+".join(map(re.escape, old.split()))
-    text, count = re.subn(pattern, lambda _: new, source.read_text("utf-8"))
+def plant(fault):
+    """Returns the text of the file with the fault. Raises LookupError if the fault does not fit."""
+    source = ROOT / "src" / fault.path
+    original = source.read_text("utf-8") if source.exists() else ""
+    pattern = r"\s+".join(map(re.escape, fault.old.split()))
+    text, count = re.subn(pattern, lambda _: fault.new, original)
     if count != 1:
-        sys.exit(f"{source}: found {count} occurrences instead of one: {old}")
+        raise LookupError(f"src/{fault.path} has this text {count} times: {fault.old}")
     return text
 
 
-def compile_fault(build, path, old, new, directory):
+def count_outdated(faults):
+    """Prints the faults that no longer fit the source, and returns their number."""
+    count = 0
+    for fault in faults:
+        try:
+            plant(fault)
+        except LookupError as problem:
+            print(
+                f'Update the fault "{fault.description}" in tests/planted_faults.py.\n    {problem}'
+            )
+            count += 1
+    return count
+
+
+def compile_fault(build, fault, directory):
     """Compiles the file with the fault into the directory, and returns the object's path."""
     commands = json.loads((build / "compile_commands.json").read_text("utf-8"))
-    entry = next(c for c in commands if c["file"].endswith("/src/" + path))
+    entry = next(c for c in commands if c["file"].endswith("/src/" + fault.path))
     source = directory / "fault.c"
-    source.write_text(plant(pathlib.Path(entry["file"]), old, new), "utf-8")
+    source.write_text(plant(fault), "utf-8")
 
     words = shlex.split(entry["command"])
     compiler = words[: words.index("-o")]
@@ -280,49 +339,83 @@ def link(build, target, fault):
     return program
 
 
-def unit_test_detects(build, target, fault):
-    """Returns whether a unit test fails with the object `fault`. It must pass without."""
-    subprocess.run(["ninja", target], cwd=build, check=True, capture_output=True)
-    subprocess.run([build / target], check=True, capture_output=True)
-    return subprocess.run([link(build, target, fault)], capture_output=True).returncode != 0
+def runs_of(judge, seeds_max):
+    """Returns the arguments of each run of a judge."""
+    target, *arguments = judge.split()
+    if target not in SIZES:
+        return [arguments]
+
+    name = target.removeprefix("sim/sim_")
+    table = (ROOT / "cmake/Tests.cmake").read_text("utf-8")
+    runs = []
+    for row in re.findall(
+        rf"^register_simulation\({name}(?:[.]\S+)?\s+([^)]*)\)", table, re.MULTILINE
+    ):
+        words = row.split()
+        seeds = min(int(words[COLUMNS.index(SIZES[target])]), seeds_max)
+        runs.append([*words[len(COLUMNS) :], "--seeds", str(seeds), "--max-failures", "1"])
+    return runs
 
 
-def first_failure(program, seeds):
-    """Runs the simulator. Returns a description of its first failure, or None."""
-    command = [program, "--seeds", str(seeds), "--jobs", "1", "--max-failures", "1"]
-    result = subprocess.run(command, capture_output=True, text=True)
-    if result.returncode == 0:
-        return None
-    found = re.search(r"^failed.*|fatal: .*", result.stdout + result.stderr, re.MULTILINE)
-    return " ".join(found[0].split()) if found else f"exit status {result.returncode}"
+def first_failure(program, runs):
+    """Returns a description of the first failure of a test program, or None."""
+    for arguments in runs:
+        result = subprocess.run([program, *arguments], cwd=ROOT, capture_output=True, text=True)
+        if result.returncode != 0:
+            pattern = r"^failed.*|^\[  FAILED  \].*|fatal: .*"
+            found = re.search(pattern, result.stdout + result.stderr, re.MULTILINE)
+            return " ".join(found[0].split()) if found else f"exit status {result.returncode}"
+    return None
+
+
+@functools.cache
+def prepare(build, judge, seeds_max):
+    """Builds a judge, which must pass without a fault."""
+    target = judge.split()[0]
+    subprocess.run(["ninja", target], cwd=build, check=True, stdout=subprocess.DEVNULL)
+    if failure := first_failure(build / target, runs_of(judge, seeds_max)):
+        sys.exit(f"{judge} fails without a fault: {failure}")
+
+
+def detects(opt, judge, fault, compiled):
+    """Prints and returns whether a judge fails with the object `compiled`."""
+    prepare(opt.build, judge, opt.seeds)
+    failure = first_failure(link(opt.build, judge.split()[0], compiled), runs_of(judge, opt.seeds))
+    print(f"{fault.description}: {judge}: {failure or 'NOT DETECTED'}", flush=True)
+    return failure is not None
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("build", type=pathlib.Path, help=f"a build directory that has {SIMULATOR}")
-    parser.add_argument("--seeds", type=int, default=1000, help="the most seeds for each fault")
+    mode = parser.add_mutually_exclusive_group(required=True)
+    mode.add_argument("build", nargs="?", type=pathlib.Path, help="a configured build directory")
+    mode.add_argument("--check", action="store_true", help="only compare the faults with src/")
+    parser.add_argument("--seeds", type=int, default=sys.maxsize, help="the most seeds of a run")
     parser.add_argument("--only", default="", help="a pattern that selects faults by description")
     opt = parser.parse_args()
 
-    failure = first_failure(opt.build / SIMULATOR, opt.seeds)
-    if failure:
-        sys.exit(f"the simulator fails without a fault: {failure}")
+    faults = [Fault(*entry) for entry in FAULTS if re.search(opt.only, entry[0])]
+    outdated = count_outdated(faults)
+    if outdated or opt.check:
+        print(f"{len(faults) - outdated} passed, {outdated} failed")
+        return 1 if outdated else 0
 
-    faults = [fault for fault in FAULTS if re.search(opt.only, fault[0])]
-    missed = undetected = 0
-    for description, path, old, new in faults:
+    opt.build = opt.build.resolve()
+    missed = failed = 0
+    for fault in faults:
         with tempfile.TemporaryDirectory() as directory:
-            fault = compile_fault(opt.build, path, old, new, pathlib.Path(directory))
-            failure = first_failure(link(opt.build, SIMULATOR, fault), opt.seeds)
-            if not failure:
+            compiled = compile_fault(opt.build, fault, pathlib.Path(directory))
+            if fault.judges:
+                results = [detects(opt, judge, fault, compiled) for judge in fault.judges]
+                failed += not all(results)
+            elif not detects(opt, SIMULATOR, fault, compiled):
                 missed += 1
-                if path in UNIT_TESTS and unit_test_detects(opt.build, UNIT_TESTS[path], fault):
-                    failure = UNIT_TESTS[path]
-        undetected += failure is None
-        print(f"{description}: {failure or 'NOT DETECTED'}", flush=True)
+                unit_test = UNIT_TESTS.get(fault.path)
+                failed += not (unit_test and detects(opt, unit_test, fault, compiled))
 
-    print(f"Of {len(faults)} faults, the simulator missed {missed}, and all tests {undetected}.")
-    return 0 if missed <= MISSED_MAX and undetected == 0 else 1
+    print(f"The cluster simulator missed {missed} of its faults, and may miss {MISSED_MAX}.")
+    print(f"{len(faults) - failed} passed, {failed} failed")
+    return 0 if missed <= MISSED_MAX and failed == 0 else 1
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ enum { ALERT_A = 1, ALERT_B = 2, LIST_MAX = 4, REPEAT_INTERVAL_S = 3600 };
  * the notification log entry. */
 struct group_state {
     uint64_t firing[LIST_MAX], resolved[LIST_MAX];
-    uint64_t logged_firing[LIST_MAX], logged_resolved[LIST_MAX];
+    uint64_t logged_firing[LIST_MAX], logged_resolved[LIST_MAX], logged_unresolved[LIST_MAX];
     int64_t entry_age_s;
     bool without_send_resolved;
 };
@@ -29,12 +29,14 @@ static size_t list_length(const uint64_t *hashes)
 static enum notify_reason decide(struct group_state group)
 {
     const struct wire_time now = { .s = 1767225600 };
-    const struct nflog_entry entry = { .timestamp =
-                                           wire_time_add_ms(now, -group.entry_age_s * 1000),
-                                       .firing = group.logged_firing,
-                                       .firing_count = list_length(group.logged_firing),
-                                       .resolved = group.logged_resolved,
-                                       .resolved_count = list_length(group.logged_resolved) };
+    const struct nflog_entry entry = {
+        .timestamp = wire_time_add_ms(now, -group.entry_age_s * 1000),
+        .firing = group.logged_firing,
+        .firing_count = list_length(group.logged_firing),
+        .resolved = group.logged_resolved,
+        .resolved_count = list_length(group.logged_resolved),
+        .unresolved = { group.logged_unresolved, list_length(group.logged_unresolved) }
+    };
     struct decision_alert alerts[2 * LIST_MAX];
     size_t n = 0;
     for (const uint64_t *hash = group.firing; *hash; hash++)
@@ -105,6 +107,20 @@ static void partial_resolution_is_notified_once_with_send_resolved(void **state)
                     .logged_firing = { ALERT_A, ALERT_B }, .logged_resolved = { ALERT_B });
 }
 
+/* An Alertmanager copies the data of the previous entry, which has the unresolved alerts, also to
+ * the entry of a notification that resolves them. */
+static void resolution_that_alertmanager_has_sent_is_not_owed(void **state)
+{
+    (void)state;
+    EXPECT_DECISION(NOTIFY_REASON_ALL_RESOLVED, .resolved = { ALERT_A },
+                    .logged_unresolved = { ALERT_A });
+    EXPECT_DECISION(NOTIFY_REASON_NONE, .resolved = { ALERT_A }, .logged_resolved = { ALERT_A },
+                    .logged_unresolved = { ALERT_A });
+    EXPECT_DECISION(NOTIFY_REASON_NONE, .firing = { ALERT_B }, .resolved = { ALERT_A },
+                    .logged_firing = { ALERT_B }, .logged_resolved = { ALERT_A },
+                    .logged_unresolved = { ALERT_A });
+}
+
 static void alert_that_vanishes_without_resolving_is_not_notified(void **state)
 {
     (void)state;
@@ -150,6 +166,7 @@ int main(void)
         cmocka_unit_test(resolution_without_logged_firing_is_not_notified),
         cmocka_unit_test(resolution_of_the_whole_group_is_always_a_reason),
         cmocka_unit_test(partial_resolution_is_notified_once_with_send_resolved),
+        cmocka_unit_test(resolution_that_alertmanager_has_sent_is_not_owed),
         cmocka_unit_test(alert_that_vanishes_without_resolving_is_not_notified),
         cmocka_unit_test(unchanged_group_is_repeated_after_repeat_interval),
         cmocka_unit_test(duplicate_alert_hashes_do_not_affect_notify_decision),
