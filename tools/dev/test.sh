@@ -107,11 +107,13 @@ has_stopped() { [ "$tier" = --gate ] && [ -n "$(failed_steps)" ]; }
 
 # run_step PRESET PART
 run_step() {
-    local reports=build/$1/reports result=failed
+    local reports=build/$1/reports result=failed totals
     if [ -e "$reports/$2.passed" ] || has_stopped || ! has_tests "$@"; then return; fi
     build_part "$@"
     run_part "$@"
-    if python3 tools/test_summary.py "$reports/ctest-$2.xml" >/dev/null; then result=passed; fi
+    # The exit status would also blame a step whose tests were all skipped.
+    totals=$(python3 tools/test_summary.py "$reports/ctest-$2.xml" | tail -n 1) || true
+    [[ $totals != *" passed, 0 failed"* ]] || result=passed
     echo "$1/$2 at $(git describe --always --dirty 2>/dev/null || echo 'an unknown commit')" >"$reports/$2.$result"
 }
 
