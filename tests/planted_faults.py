@@ -39,6 +39,9 @@ UNIT_TESTS = {
     "alert/reports.c": "unit/unit_alert reports_test",
     "alert/rule_groups.c": "unit/unit_alert reports_test",
     "alert/store.c": "unit/unit_alert reports_test",
+    "dispatch/derived.c": "unit/unit_dispatch derived_test",
+    "engine/restore.c": "unit/unit_engine alerts_test",
+    "notify/pipeline/stages.c": "unit/unit_dispatch derived_test",
     "notify/pipeline/turn.c": "unit/unit_notify turn_test",
 }
 
