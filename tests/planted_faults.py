@@ -356,7 +356,8 @@ def runs_of(judge, seeds_max):
     ):
         words = row.split()
         seeds = min(int(words[COLUMNS.index(SIZES[target])]), seeds_max)
-        runs.append([*words[len(COLUMNS) :], "--seeds", str(seeds), "--max-failures", "1"])
+        if seeds > 0:
+            runs.append([*words[len(COLUMNS) :], "--seeds", str(seeds), "--max-failures", "1"])
     return runs
 
 
