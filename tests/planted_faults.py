@@ -41,7 +41,7 @@ UNIT_TESTS = {
     "alert/store.c": "unit/unit_alert reports_test",
     "dispatch/derived.c": "unit/unit_dispatch derived_test",
     "engine/restore.c": "unit/unit_engine alerts_test",
-    "notify/pipeline/stages.c": "unit/unit_dispatch derived_test",
+    "notify/pipeline/dedup.c": "unit/unit_dispatch derived_test",
     "notify/pipeline/turn.c": "unit/unit_notify turn_test",
 }
 
@@ -94,9 +94,9 @@ FAULTS = [
     ),
     (
         "copies: a stale alert is notified",
-        "notify/pipeline/stages.c",
-        "if (state == ALERT_STALE ||",
-        "if (state == ALERT_STALE && !alert->muted) return ALERT_FIRING; if (state == ALERT_STALE ||",
+        "notify/pipeline/decision.c",
+        "if (alert->state == ALERT_STALE ||",
+        "if (alert->state == ALERT_STALE && !alert->is_muted) return ALERT_FIRING; if (alert->state == ALERT_STALE ||",
     ),
     (
         "copies: a restored alert does not inhibit",
@@ -118,9 +118,9 @@ FAULTS = [
     ),
     (
         "copies: a resolution from before a restart is never sent",
-        "notify/pipeline/stages.c",
+        "notify/pipeline/decision.c",
         "standing != STANDING_CLOSED || may_be_open",
-        "is_original_end && standing != STANDING_CLOSED",
+        "alert->end == ALERT_END_ORIGINAL && standing != STANDING_CLOSED",
     ),
     (
         "copies: the resolution of an alert that was muted is not sent",
@@ -172,21 +172,21 @@ FAULTS = [
     ),
     (
         "deduplication: an undelivered resolution hides the next incident",
-        "notify/pipeline/amendments.c",
-        "open_alerts_move(scratch, &entry, sent.resolved, STANDING_CURRENT, STANDING_PAGED)",
+        "notify/pipeline/decision.c",
+        "open_alerts_move(arena, &entry, resolved, STANDING_CURRENT, STANDING_PAGED)",
         "false",
     ),
     (
         "deduplication: a partial resolution is not sent",
-        "notify/pipeline/open_alerts.c",
-        "input->send_resolved && has_resolution",
-        "false",
+        "notify/pipeline/decision.c",
+        "return NOTIFY_REASON_SOME_RESOLVED;",
+        ";",
     ),
     (
         "deduplication: acknowledged alerts are repeated",
-        "notify/pipeline/stages.c",
-        "if (!all_acknowledged(call, delivery))",
-        "if (true)",
+        "notify/pipeline/decision.c",
+        "&& !found.wants_repeats",
+        "&& false",
     ),
     (
         "deduplication: a repeated resolution does not enter its group",
@@ -214,7 +214,7 @@ FAULTS = [
     ),
     (
         "escalation: steps start again without the primary receiver",
-        "notify/pipeline/stages.c",
+        "notify/pipeline/dedup.c",
         "|| !state.steps.closed_at",
         "|| !state.postponed_step",
     ),
@@ -269,15 +269,15 @@ FAULTS = [
     ),
     (
         "open alerts: an unconfirmed page is not recorded",
-        "notify/pipeline/amendments.c",
-        "open_alerts_move(scratch, &entry, sent.firing, STANDING_CLOSED, STANDING_ATTEMPTED)",
+        "notify/pipeline/decision.c",
+        "open_alerts_move(arena, &entry, firing, STANDING_CLOSED, STANDING_ATTEMPTED)",
         "false",
         [PATH_SIMULATOR, "unit/unit_dispatch muted_ends_test"],
     ),
     (
         "open alerts: a resolution that Alertmanager has sent is ignored",
         "notify/pipeline/open_alerts.c",
-        "&& !notify_has_hash(entry->resolved, entry->resolved_count, alert)",
+        "&& !open_alerts_was_resolved(entry, alert)",
         "",
         ["unit/unit_notify dedup_test"],
     ),
