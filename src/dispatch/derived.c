@@ -144,7 +144,7 @@ wall_ms dispatch_derived_due(const struct dispatch *dispatcher, const struct rou
 
 static bool has_steps(const struct group *group)
 {
-    return group->route->kind == ROUTE_CONFIGURED && group->route->steps_count > 0;
+    return route_role(group->route)->kind == ROUTE_CONFIGURED && group->route->steps_count > 0;
 }
 
 /* Starts the timers of the alerts that the flush of the group has to notify, and schedules their
@@ -162,9 +162,10 @@ static void start_timers(struct dispatch *dispatcher, const struct group *group)
                                    (struct alert_event){ .kind = ALERT_STEPS_STARTED }))
             continue;
 
-        for (uint32_t k = 0; k < group->route->derived_count; k++) {
+        const struct route *role = route_role(group->route);
+        for (uint32_t k = 0; k < role->derived_count; k++) {
             const struct route *route =
-                route_tree_at(dispatcher->config.routes, group->route->derived_first + k);
+                route_tree_at(dispatcher->config.routes, role->derived_first + k);
             struct group *step =
                 route->step ? dispatch_group_find(dispatcher, route, group->fp) : NULL;
             if (step)
@@ -177,8 +178,7 @@ void dispatch_derived_foresee_steps(const struct dispatch *dispatcher, const str
                                     struct wire_time at, struct notify_alert *alert)
 {
     const struct route *route = route_role(group->route);
-    if (route->kind != ROUTE_CONFIGURED || route->steps_count == 0 ||
-        is_acknowledged(dispatcher, alert->slot, at))
+    if (!has_steps(group) || is_acknowledged(dispatcher, alert->slot, at))
         return;
 
     /* A step that falls due before then is sent earlier than this flush, unless it is postponed. */

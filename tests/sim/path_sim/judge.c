@@ -21,10 +21,9 @@ static constexpr unsigned GROUP = 1u << A | 1u << B;
 static constexpr int NO_DEADLINE = 0;
 
 /* The checks that tocsin is known to fail. They are not applied until it passes them. */
-enum failure { FAILURE_NO_REMINDER, FAILURE_REROUTED_STAYS_OPEN, FAILURE_MEMBER_STARTS_NO_STEP };
-static constexpr unsigned KNOWN_FAILURES = 1u << FAILURE_NO_REMINDER |
-                                           1u << FAILURE_REROUTED_STAYS_OPEN |
-                                           1u << FAILURE_MEMBER_STARTS_NO_STEP;
+enum failure { FAILURE_NO_REMINDER, FAILURE_REROUTED_STAYS_OPEN };
+static constexpr unsigned KNOWN_FAILURES =
+    1u << FAILURE_NO_REMINDER | 1u << FAILURE_REROUTED_STAYS_OPEN;
 
 static bool is_known_failure(enum failure failure)
 {
@@ -140,9 +139,7 @@ static bool check_message(const struct receiver *receiver, const struct story_me
         message->resolved & time.must_mute & (receiver->name == CHAT ? ~0u : ~receiver->attempted);
     if (wrong)
         return fail(receiver, wrong, "named, although it is muted and no resolution is owed");
-    const struct setting *setting = &receiver->story->setting;
-    if (is_duplicate(receiver, message) && !(is_known_failure(FAILURE_MEMBER_STARTS_NO_STEP) &&
-                                             setting->has_rotation && setting->has_step))
+    if (is_duplicate(receiver, message))
         return fail(receiver, message->firing | message->resolved, "a duplicate");
 
     const unsigned escalated = message->firing & ~receiver->attempted;
@@ -251,8 +248,6 @@ static unsigned find_overdue(struct receiver *receiver, enum duty duty, unsigned
  * (rule 13). */
 static void note_primary_attempt(struct receiver *secondary, const struct story_message *message)
 {
-    if (is_known_failure(FAILURE_MEMBER_STARTS_NO_STEP) && secondary->story->setting.has_rotation)
-        return;
     const int due = secondary->now + STEP_AFTER * MINUTE_S + GROUP_WAIT_S + TOLERANCE_S;
     for (enum subject subject = A; subject <= B; subject++)
         if (message->firing & 1u << subject && secondary->deadlines[DUTY_PAGE][subject] > due)
