@@ -174,6 +174,25 @@ static void start_timers(struct dispatch *dispatcher, const struct group *group)
     }
 }
 
+/* The first step is postponed, so that the route's receiver is notified before it. */
+void dispatch_derived_rewind_steps(struct dispatch *dispatcher, const struct group *group,
+                                   struct alert_slot *slot)
+{
+    const struct route *route = group->route;
+    if (route->steps_count == 0)
+        return;
+    const wall_ms ended_at =
+        ack_index_ended_at(silencer_acks(dispatcher->silencer), slot, dispatcher->wall);
+    if (!ended_at)
+        return;
+    const struct alert_route state = state_of(dispatcher, group, slot);
+    if (alert_period_is_open(state.steps) && state.steps.began_at < ended_at &&
+        step_due_at(route, (uint32_t)route->steps_count, state) <= ended_at)
+        dispatch_group_report(
+            dispatcher, group, slot,
+            (struct alert_event){ .kind = ALERT_STEP_POSTPONED, .time = ended_at, .step = 1 });
+}
+
 void dispatch_derived_foresee_steps(const struct dispatch *dispatcher, const struct group *group,
                                     struct wire_time at, struct notify_alert *alert)
 {
@@ -215,7 +234,8 @@ static void postpone_step(struct dispatch *dispatcher, const struct group *group
                                  is_acknowledged(dispatcher, slot, dispatcher->wall)));
         if (is_held_back && has_fallen_due &&
             event.step >= state_of(dispatcher, group, slot).postponed_step &&
-            !notify_flush_was_notified(flush, slot) &&
+            (!notify_flush_was_notified(flush, slot) ||
+             notify_flush_notified_at(flush) < alerts[i].reopened_at) &&
             !dispatch_group_is_relieved(dispatcher, group, slot, DUTY_STEPS))
             dispatch_group_report(dispatcher, group, slot, event);
     }
@@ -248,6 +268,8 @@ void dispatch_derived_reopen(const struct dispatch *dispatcher, const struct gro
     const struct alert_route state = state_of(dispatcher, group, alert->slot);
     if (group->route->step && state.steps.closed_at && !state.postponed_step)
         alert->reopened_at = min_i64(state.steps.began_at, alert->slot->began_at);
+    else if (state.postponed_step && group->route->step >= state.postponed_step)
+        alert->reopened_at = state.steps.closed_at;
     if (alert->slot->began_at < duty.since)
         alert->reopened_at = max_i64(alert->reopened_at, duty.since);
 }

@@ -689,6 +689,8 @@ static struct notify_alert read_member(struct dispatch *dispatcher, struct group
         (alert.state != ALERT_FIRING || slot->reports->incident.routes_count > 0))
         dispatch_group_report(dispatcher, group, slot,
                               (struct alert_event){ .kind = ALERT_FLUSHED });
+    if (alert.state == ALERT_FIRING)
+        dispatch_derived_rewind_steps(dispatcher, group, slot);
     return alert;
 }
 

@@ -346,3 +346,13 @@ const struct ack *ack_index_find_last(const struct ack_index *index, const struc
             return list->v[i].ack;
     return NULL;
 }
+
+wall_ms ack_index_ended_at(const struct ack_index *index, const struct alert_slot *slot,
+                           struct wire_time now)
+{
+    const struct ack *last = ack_index_find_last(index, slot, now);
+    return last && !ack_index_find_slot(index, slot, now) &&
+                   wire_time_cmp(last->expires_at, now) <= 0
+               ? wire_time_to_ms(last->expires_at)
+               : 0;
+}

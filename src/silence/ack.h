@@ -125,6 +125,11 @@ const struct ack *ack_index_find_slot(const struct ack_index *index, const struc
 const struct ack *ack_index_find_last(const struct ack_index *index, const struct alert_slot *slot,
                                       struct wire_time now);
 
+/* Returns when the last acknowledgement of a stored alert expired or was removed. Returns 0 if its
+ * incident has had none, or still has one. */
+wall_ms ack_index_ended_at(const struct ack_index *index, const struct alert_slot *slot,
+                           struct wire_time now);
+
 /* Returns the index that the silencer's store maintains. Must be called on the alert thread. */
 const struct ack_index *silencer_acks(const struct silencer *silencer);
 

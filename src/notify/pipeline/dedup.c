@@ -127,7 +127,9 @@ static struct decision_alert describe_alert(const struct stage_call *call,
     const struct ack_index *acks = silencer_acks(call->notifier->silencer);
     described.may_page = !alert->may_not_page;
     described.wants_repeats = !ack_index_find_slot(acks, slot, call->wall);
-    described.counts_from = notified_again_from(flush, call->wall, alert);
+    described.counts_from =
+        max_i64(notified_again_from(flush, call->wall, alert),
+                flush->origin.step ? 0 : ack_index_ended_at(acks, slot, call->wall));
     return described;
 }
 

@@ -21,9 +21,8 @@ static constexpr unsigned GROUP = 1u << A | 1u << B;
 static constexpr int NO_DEADLINE = 0;
 
 /* The checks that tocsin is known to fail. They are not applied until it passes them. */
-enum failure { FAILURE_NO_REMINDER, FAILURE_REROUTED_STAYS_OPEN };
-static constexpr unsigned KNOWN_FAILURES =
-    1u << FAILURE_NO_REMINDER | 1u << FAILURE_REROUTED_STAYS_OPEN;
+enum failure { FAILURE_REROUTED_STAYS_OPEN };
+static constexpr unsigned KNOWN_FAILURES = 1u << FAILURE_REROUTED_STAYS_OPEN;
 
 static bool is_known_failure(enum failure failure)
 {
@@ -312,7 +311,7 @@ static bool check_duties(struct receiver *receiver, struct muting muting)
     if (wrong)
         return fail(receiver, wrong, "its page is late");
     wrong = find_overdue(receiver, DUTY_REMINDER, due & ~moment->may_ack & receiver->reminders);
-    if (wrong && !is_known_failure(FAILURE_NO_REMINDER))
+    if (wrong)
         return fail(receiver, wrong, "nobody is paged after the end of its acknowledgement");
 
     unsigned owed = receiver->person == PERSONS ? 0 : receiver->open & ~moment->may_linger;
