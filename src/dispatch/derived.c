@@ -213,13 +213,33 @@ void dispatch_derived_foresee_steps(const struct dispatch *dispatcher, const str
         alert->reopened_at = max_i64(alert->reopened_at, alert->slot->began_at);
 }
 
+/* Returns what a step has been sent, including the members of its rotation. */
+static struct notify_known read_known(struct dispatch *dispatcher, const struct group *step)
+{
+    const struct notify_receiver *receivers = dispatcher->config.receivers->v;
+    struct notify_known known = { 0 };
+    arena_reset(&dispatcher->scratch);
+    notifier_read_known(dispatcher->notifier, &dispatcher->scratch, step->identity->key,
+                        &receivers[step->route->receiver_index], &known);
+    for (uint32_t i = 0; i < step->route->derived_count; i++) {
+        const struct route *member =
+            route_tree_at(dispatcher->config.routes, step->route->derived_first + i);
+        if (member->kind != ROUTE_MEMBER || member->owner != step->route)
+            continue;
+        buf_reset(&dispatcher->text);
+        route_group_key_write(&dispatcher->text, member, step->identity->labels);
+        notifier_read_known(dispatcher->notifier, &dispatcher->scratch, buf_view(&dispatcher->text),
+                            &receivers[member->receiver_index], &known);
+    }
+    return known;
+}
+
 /* Postpones the step of a group for the alerts that have just reached it and were left out. */
 static void postpone_step(struct dispatch *dispatcher, const struct group *group,
                           const struct notify_flush *flush)
 {
-    /* A reload or restart forgets the previous flush, but the log shows which steps were sent. */
-    const wall_ms since =
-        group->checked_before ? group->checked_before : notify_flush_notified_at(flush);
+    struct notify_known known = { 0 };
+    bool has_read = false;
     size_t n;
     const struct notify_alert *alerts = notify_flush_alerts(flush, &n);
     for (size_t i = 0; i < n; i++) {
@@ -227,16 +247,24 @@ static void postpone_step(struct dispatch *dispatcher, const struct group *group
         const struct alert_event event = { .kind = ALERT_STEP_POSTPONED,
                                            .time = due_at(dispatcher, group, slot),
                                            .step = group->route->step };
-        const bool has_fallen_due = event.time > since && event.time <= group->checked_at;
+        const bool has_fallen_due =
+            event.time > group->checked_before && event.time <= group->checked_at;
         const bool is_held_back =
             group->muted_by_count ||
             (alerts[i].muted && (slot->mark == ALERT_SUPPRESSED ||
                                  is_acknowledged(dispatcher, slot, dispatcher->wall)));
-        if (is_held_back && has_fallen_due &&
-            event.step >= state_of(dispatcher, group, slot).postponed_step &&
-            (!notify_flush_was_notified(flush, slot) ||
-             notify_flush_notified_at(flush) < alerts[i].reopened_at) &&
-            !dispatch_group_is_relieved(dispatcher, group, slot, DUTY_STEPS))
+        if (!is_held_back || !has_fallen_due ||
+            event.step < state_of(dispatcher, group, slot).postponed_step)
+            continue;
+        if (!has_read)
+            known = read_known(dispatcher, group);
+        has_read = true;
+
+        /* A reload or restart forgets the previous flush, but the log shows which steps were sent. */
+        const bool was_sent = (!group->checked_before && event.time <= known.notified_at) ||
+                              (notify_known_has(&known, slot->value->nflog_hash) &&
+                               known.notified_at >= alerts[i].reopened_at);
+        if (!was_sent && !dispatch_group_is_relieved(dispatcher, group, slot, DUTY_STEPS))
             dispatch_group_report(dispatcher, group, slot, event);
     }
 }

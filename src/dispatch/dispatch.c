@@ -250,6 +250,8 @@ static void retire_groups(struct dispatch *dispatcher, struct notify_out *out)
 {
     abandon_detached_flushes(dispatcher, out);
     dispatcher->memory.previous = groups_reserve(dispatcher);
+    dispatch_departed_reset(dispatcher, out);
+    int_map64_deinit(&dispatcher->departures.groups_by_log);
     dispatcher->memory.bytes = 0;
     heap_deinit(&dispatcher->memory.by_size);
 
@@ -492,6 +494,7 @@ static void on_stop(struct dispatch *dispatcher, struct notify_out *out)
         notifier_cancel_all(dispatcher->notifier, out);
 
     abandon_detached_flushes(dispatcher, out);
+    dispatch_departed_reset(dispatcher, out);
 
     /* The groups are kept for the final snapshot. One that was being flushed becomes due, so that
      * the next process flushes it at once. */
@@ -648,6 +651,7 @@ static void load_slice(struct dispatch *dispatcher, struct notify_out *out)
             free_next_config(dispatcher);
             free_restored(dispatcher);
             attach_flushes(dispatcher, out);
+            dispatcher->departures.is_searching = true;
             if (dispatcher->options.observer.loaded)
                 dispatcher->options.observer.loaded(dispatcher->options.observer.arg);
             return;
@@ -692,6 +696,9 @@ static void flush_slice(struct dispatch *dispatcher, struct notify_out *out)
         dispatch_group_make_due(dispatcher, group, timer_deadline(expired));
     }
 
+    if (pipeline_has_room(dispatcher))
+        dispatch_departed_step(dispatcher);
+
     size_t work = 0;
     while (work < SLICE && pipeline_has_room(dispatcher)) {
         struct group *group = dispatch_group_pop_due(dispatcher);
@@ -709,9 +716,14 @@ static void collect_finished_flushes(struct dispatch *dispatcher)
 
     struct notify_flush *flush;
     while ((flush = notifier_done(dispatcher->notifier)) != NULL) {
-        struct group *group = notify_flush_owner(flush);
-        ASSERT(group); /* Abandoned flushes never enter the done list. */
-        dispatch_group_flush_done(dispatcher, group, flush);
+        void *owner = notify_flush_owner(flush);
+        ASSERT(owner); /* Abandoned flushes never enter the done list. */
+        size_t members_count;
+        (void)notify_flush_alerts(flush, &members_count);
+        if (members_count > 0)
+            dispatch_group_flush_done(dispatcher, owner, flush);
+        else
+            dispatch_departed_flush_done(dispatcher, /*group=*/NULL, flush);
         notify_flush_free(dispatcher->notifier, flush);
     }
 }
@@ -794,7 +806,8 @@ mono_ms dispatch_deadline(const struct dispatch *dispatcher)
     bool may_flush = dispatcher->phase == PHASE_RUNNING && dispatcher->settled && !dispatcher->held;
     if (dispatcher->phase == PHASE_LOADING || dispatcher->next.router ||
         dispatcher->unrouted_count || silencer_pending(dispatcher->silencer) ||
-        (has_due_groups(dispatcher) && may_flush))
+        (has_due_groups(dispatcher) && may_flush) ||
+        (dispatcher->departures.is_searching && dispatch_is_active(dispatcher)))
         return (mono_ms){ 0 };
 
     const mono_ms at = notifier_deadline(dispatcher->notifier);
@@ -802,7 +815,8 @@ mono_ms dispatch_deadline(const struct dispatch *dispatcher)
         return at; /* Only an event can allow flushing. */
     return mono_min(at, mono_before(dispatcher->now, dispatcher->start_at)
                             ? dispatcher->start_at
-                            : timer_next(&dispatcher->timers));
+                            : mono_min(timer_next(&dispatcher->timers),
+                                       timer_next(&dispatcher->departures.timers)));
 }
 
 int64_t dispatch_clock_lag_ms(const struct dispatch *dispatcher)

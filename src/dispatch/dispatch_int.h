@@ -43,8 +43,9 @@ enum group_state {
 struct group {
     struct timer_entry timer; /* Fires at the next flush. */
     const struct route *route;
-    fingerprint fp; /* Fingerprint of the group labels. */
-    uint64_t id;    /* dispatch_group_id(); stable across restarts and reloads. */
+    fingerprint fp;  /* Fingerprint of the group labels. */
+    uint64_t id;     /* dispatch_group_id(); stable across restarts and reloads. */
+    uint64_t log_id; /* dispatch_log_id(); sibling routes can share it. */
     struct group_identity *identity;
     struct members members;
     int64_t members_bytes;      /* The memory for rendering them. */
@@ -150,6 +151,20 @@ struct due_groups {
     bool later_flush_is_next;
 };
 
+/* The state of departed.c. */
+struct departures {
+    struct map64 by_log;            /* Maps a log ID to its struct departure. */
+    struct int_map64 groups_by_log; /* Maps one to the number of groups that have it. */
+    struct timer_heap timers;
+
+    /* The search of the log that follows each configuration. */
+    bool is_searching;
+    uint32_t alert_cursor;
+    size_t entry_cursor;
+    struct int_map64 fingerprints; /* By labels_nflog_hash(). */
+    struct map receivers;          /* By name. */
+};
+
 /* The state of view.c. */
 struct dispatch_views {
     struct dispatch_view *latest; /* Retained, or NULL. */
@@ -197,6 +212,7 @@ struct dispatch {
     struct map64 detached_flushes; /* By group ID; see D6 in dispatch.c. */
     struct timer_heap timers;
     struct due_groups due;
+    struct departures departures;
 
     bool settled;
     bool has_peers;
@@ -301,6 +317,12 @@ void dispatch_route_cache_clear(struct alert_slot *slot);
 /* Returns the group at each route of the entry's set, or NULL where the alert is in none. */
 struct group **dispatch_route_cache_groups(struct route_cache_entry *cached);
 
+/* Returns an ID for the log entries of a group. */
+uint64_t dispatch_log_id(struct str group_key, struct str receiver);
+
+/* Returns a copy with one reference. */
+struct group_identity *dispatch_group_identity_new(struct labels labels, struct str key);
+
 /* Drops a reference, on any thread. */
 void dispatch_group_identity_release(struct group_identity *identity);
 
@@ -363,6 +385,24 @@ void dispatch_derived_foresee_steps(const struct dispatch *dispatcher, const str
 /* The callbacks of a flush, whose argument is the dispatcher and whose owner is the group. */
 notify_select_fn dispatch_derived_select;
 notify_progress_fn dispatch_derived_progress;
+
+/* ---- departed.c ---- */
+
+/* Forgets all departed alerts and groups, and abandons the flushes that no group owns. */
+void dispatch_departed_reset(struct dispatch *dispatcher, struct notify_out *out);
+
+/* Does one slice of the search, and starts some of the flushes that are due. */
+void dispatch_departed_step(struct dispatch *dispatcher);
+
+/* Appends the alerts that have departed from a group to the n in *alerts, which comes from
+ * mem_alloc(), and returns their number. */
+size_t dispatch_departed_append(struct dispatch *dispatcher, uint64_t log_id,
+                                struct notify_alert **alerts, size_t n);
+
+/* Releases the departed alerts of a finished flush that are no longer open. `group` is NULL if the
+ * flush has no others. */
+void dispatch_departed_flush_done(struct dispatch *dispatcher, const struct group *group,
+                                  const struct notify_flush *flush);
 
 /* ---- view.c ---- */
 

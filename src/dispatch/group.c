@@ -205,7 +205,12 @@ void dispatch_group_save(struct dispatch *dispatcher, const struct group *group)
     journal_timer(dispatcher, group, /*removed=*/false);
 }
 
-static struct group_identity *identity_new(struct labels labels, struct str key)
+uint64_t dispatch_log_id(struct str group_key, struct str receiver)
+{
+    return str_hash(group_key, str_hash(receiver, 0));
+}
+
+struct group_identity *dispatch_group_identity_new(struct labels labels, struct str key)
 {
     size_t bytes = key.n;
     for (size_t i = 0; i < labels.n; i++)
@@ -300,7 +305,9 @@ static struct group *group_new(struct dispatch *dispatcher, const struct route *
 
     buf_reset(&dispatcher->text);
     route_group_key_write(&dispatcher->text, route, labels);
-    group->identity = identity_new(labels, buf_view(&dispatcher->text));
+    group->identity = dispatch_group_identity_new(labels, buf_view(&dispatcher->text));
+    group->log_id = dispatch_log_id(group->identity->key, route->receiver);
+    int_map64_add(&dispatcher->departures.groups_by_log, group->log_id, 1);
     dispatcher->memory.bytes += group_cost(dispatcher, group);
     OBSERVE(dispatcher, group_created, group, &group->observed);
 
@@ -343,6 +350,7 @@ static void group_end(struct dispatch *dispatcher, struct group *group)
     struct group *last = dispatcher->groups[--dispatcher->groups_count];
     dispatcher->groups[group->index] = last;
     last->index = group->index;
+    int_map64_add(&dispatcher->departures.groups_by_log, group->log_id, -1);
     dispatcher->memory.bytes -= group_cost(dispatcher, group);
     heap_remove(&dispatcher->memory.by_size, &group->by_size);
     group_free(dispatcher, group);
@@ -829,7 +837,9 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
     spec.is_relieved = dispatch_group_is_relieved(dispatcher, group, alerts[0].slot, DUTY_LOG);
     if (is_derived)
         dispatch_derived_complete_spec(dispatcher, group, &spec);
-    group->flush = notifier_flush(dispatcher->notifier, dispatcher->now, &spec, alerts, n);
+    spec.departed_count = dispatch_departed_append(dispatcher, group->log_id, &alerts, n);
+    group->flush = notifier_flush(dispatcher->notifier, dispatcher->now, &spec, alerts,
+                                  n + spec.departed_count);
 }
 
 /* Replaces the names of the time intervals that mute the group with a copy of `names`. */
@@ -912,6 +922,7 @@ void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
     OBSERVE(dispatcher, flush_done, group, flush);
 
     remove_resolved_members(dispatcher, group, flush);
+    dispatch_departed_flush_done(dispatcher, group, flush);
 
     if (group->members.count == 0) {
         group_end(dispatcher, group);

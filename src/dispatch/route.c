@@ -610,6 +610,32 @@ struct str route_derivation_of_key(struct str key)
     return start < end ? str_sub(key, start, end - start) : STR_EMPTY;
 }
 
+struct labels route_labels_of_key(struct arena *arena, struct str group_key)
+{
+    size_t start = 0;
+    for (bool quoted = false; start < group_key.n; start++) {
+        if (quoted && group_key.p[start] == '\\')
+            start++;
+        else if (group_key.p[start] == '"')
+            quoted = !quoted;
+        else if (!quoted && start > 1 && str_starts(str_from(group_key, start - 2), STR("}:{")))
+            break;
+    }
+
+    struct matchers parsed;
+    struct err err = { 0 };
+    if (start >= group_key.n || !matchers_parse(arena, MATCHER_UTF8, str_from(group_key, start),
+                                                &parsed, /*notice=*/NULL, &err))
+        return (struct labels){ 0 };
+    struct label *labels = arena_alloc_array(arena, parsed.n, sizeof *labels);
+    const size_t count = parsed.n;
+    for (size_t i = 0; i < count; i++)
+        labels[i] = (struct label){ arena_str(arena, parsed.v[i].name),
+                                    arena_str(arena, parsed.v[i].value) };
+    matchers_deinit(&parsed);
+    return labels_normalize(labels, count);
+}
+
 struct notify_schedule route_schedule(const struct route *route)
 {
     return (struct notify_schedule){ route->active, route->mute, route->active_count,

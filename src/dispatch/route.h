@@ -130,6 +130,9 @@ enum route_kind route_kind_of_key(struct str group_key);
  * configured route. */
 struct str route_derivation_of_key(struct str key);
 
+/* Returns the labels in a group key, in the arena. They are empty if their text is not valid. */
+struct labels route_labels_of_key(struct arena *arena, struct str group_key);
+
 struct notify_schedule route_schedule(const struct route *route);
 
 /* Returns true unless the route's time intervals mute it at a time. */

@@ -150,7 +150,7 @@ static void begin_attempt(struct sender_process *sender, struct sender_request r
 {
     struct notify_receivers *receivers =
         &sender->configs[request.config_id % SENDER_CONFIGS]->receivers;
-    ASSERT(request.receiver < receivers->n);
+    ASSERT(request.receiver < receivers->n + receivers->unused_count);
     const struct notify_receiver *receiver = &receivers->v[request.receiver];
     ASSERT(str_eq(receiver->name, request.notification->receiver) &&
            request.integration < receiver->n);

@@ -7,14 +7,13 @@
 
 /* ---- Log entries ---- */
 
-bool notify_read_entry(struct stage_call *call, const struct notify_flush *flush,
+bool notify_read_entry(struct notifier *notifier, struct str group_key, struct str receiver,
                        const struct notify_integration *integration, nflog_reader *read,
                        struct nflog_entry *entry)
 {
-    struct notifier *notifier = call->notifier;
     *entry = (struct nflog_entry){
-        .group_key = flush->group_key,
-        .receiver = { flush->receiver->name, str_c(integration->name), integration->idx },
+        .group_key = group_key,
+        .receiver = { receiver, str_c(integration->name), integration->idx },
         .timestamp = WIRE_TIME_ZERO,
     };
     buf_reset(&notifier->text);
@@ -24,6 +23,14 @@ bool notify_read_entry(struct stage_call *call, const struct notify_flush *flush
 
     open_alerts_sort(&notifier->scratch, entry);
     return true;
+}
+
+static bool read_entry(struct stage_call *call, const struct notify_flush *flush,
+                       const struct notify_integration *integration, nflog_reader *read,
+                       struct nflog_entry *entry)
+{
+    return notify_read_entry(call->notifier, flush->group_key, flush->receiver->name, integration,
+                             read, entry);
 }
 
 void notify_publish_record(struct stage_call *call)
@@ -165,7 +172,7 @@ struct decision_input notify_delivery_input(struct stage_call *call,
                                             const struct delivery *delivery, nflog_reader *read)
 {
     struct decision_input input = describe_flush(call, delivery->flush, delivery->read_states);
-    (void)notify_read_entry(call, delivery->flush, delivery->integration, read, &input.entry);
+    (void)read_entry(call, delivery->flush, delivery->integration, read, &input.entry);
     describe_integration(call, delivery->integration, &input);
     return input;
 }
@@ -275,14 +282,13 @@ struct decision_input notify_decide(struct stage_call *call, struct delivery *de
 
     /* Each entry counts as new only once, because the peer's clock may be ahead. */
     struct nflog_entry entry;
-    const bool is_overtaken =
-        notify_read_entry(call, flush, delivery->integration, nflog_query, &entry) &&
-        wire_time_cmp(entry.timestamp, delivery->read_at) > 0 &&
-        !nflog_is_same_notification(entry.timestamp, delivery->refreshed_for);
+    const bool is_overtaken = read_entry(call, flush, delivery->integration, nflog_query, &entry) &&
+                              wire_time_cmp(entry.timestamp, delivery->read_at) > 0 &&
+                              !nflog_is_same_notification(entry.timestamp, delivery->refreshed_for);
     if (is_overtaken)
         delivery->refreshed_for = entry.timestamp;
     if (is_overtaken && flush->select)
-        notify_read_notified(call, flush);
+        notify_read_known(call, flush);
 
     notify_apply_new_muting(call, delivery);
     apply_logged_resolutions(call, delivery, &entry);
@@ -341,14 +347,14 @@ struct notify_preview notifier_preview(struct notifier *notifier,
     arena_reset(&notifier->scratch);
     arena_init(&flush.arena, ARENA_NO_LIMIT);
     if (flush.select)
-        notify_read_notified(&call, &flush);
+        notify_read_known(&call, &flush);
     notify_apply_selection(&call, &flush);
     arena_deinit(&flush.arena);
 
     struct decision_input input = describe_flush(&call, &flush, /*read_states=*/nullptr);
     struct notify_preview preview = {};
     for (size_t i = 0; i < flush.receiver->n && !preview.notifies; i++) {
-        (void)notify_read_entry(&call, &flush, &flush.receiver->v[i], nflog_read, &input.entry);
+        (void)read_entry(&call, &flush, &flush.receiver->v[i], nflog_read, &input.entry);
         describe_integration(&call, &flush.receiver->v[i], &input);
         const struct decision decision = decision_make(&notifier->scratch, &input);
         preview.notifies = decision.reason != NOTIFY_REASON_NONE && decision.firing_count > 0;
@@ -385,7 +391,7 @@ bool notify_note_left_out(struct stage_call *call, const struct notify_flush *fl
     struct decision_input input = describe_flush(call, flush, /*read_states=*/nullptr);
     bool is_owed = false;
     for (size_t i = 0; i < flush->receiver->n; i++) {
-        if (!notify_read_entry(call, flush, &flush->receiver->v[i], nflog_read, &input.entry))
+        if (!read_entry(call, flush, &flush->receiver->v[i], nflog_read, &input.entry))
             continue;
         describe_integration(call, &flush->receiver->v[i], &input);
         const struct amendment amendment = decision_after_muting(
@@ -410,7 +416,7 @@ void notify_find_owed(struct stage_call *call, struct notify_flush *flush)
         const struct notify_integration *integration = &flush->receiver->v[k];
         struct nflog_entry entry;
         if (!integration->send_resolved ||
-            !notify_read_entry(call, flush, integration, nflog_read, &entry))
+            !read_entry(call, flush, integration, nflog_read, &entry))
             continue;
 
         /* A forgotten copy needs another alert's resolution to be named in. */

@@ -27,33 +27,30 @@ static enum stage_result stage_settle(struct stage_call *call,
     return ready ? STAGE_PASS : STAGE_WAIT;
 }
 
-void notify_read_notified(struct stage_call *call, struct notify_flush *flush)
+void notifier_read_known(struct notifier *notifier, struct arena *arena, struct str group_key,
+                         const struct notify_receiver *receiver, struct notify_known *known)
 {
-    struct nflog_hashes known = {};
-    for (size_t i = 0; i < flush->receiver->n; i++) {
+    for (size_t i = 0; i < receiver->n; i++) {
         struct nflog_entry entry;
-        if (!notify_read_entry(call, flush, &flush->receiver->v[i], nflog_read, &entry))
+        if (!notify_read_entry(notifier, group_key, receiver->name, &receiver->v[i], nflog_read,
+                               &entry))
             continue;
-        flush->notified_at = max_i64(flush->notified_at, wire_time_to_ms(entry.timestamp));
-        known = open_alerts_add_known(&flush->arena, &entry, known);
+        known->notified_at = max_i64(known->notified_at, wire_time_to_ms(entry.timestamp));
+        known->alerts = open_alerts_add_known(arena, &entry, known->alerts);
     }
-    flush->notified = known;
-    notify_spend(call, known.n / CHEAP_ITEMS_PER_ALERT);
 }
 
-static bool was_notified(const struct notify_flush *flush, uint64_t hash)
+bool notify_known_has(const struct notify_known *known, uint64_t alert)
 {
-    return notify_has_hash(flush->notified.v, flush->notified.n, hash);
+    return notify_has_hash(known->alerts.v, known->alerts.n, alert);
 }
 
-bool notify_flush_was_notified(const struct notify_flush *flush, const struct alert_slot *slot)
+void notify_read_known(struct stage_call *call, struct notify_flush *flush)
 {
-    return was_notified(flush, slot->value->nflog_hash);
-}
-
-wall_ms notify_flush_notified_at(const struct notify_flush *flush)
-{
-    return flush->notified_at;
+    flush->known = (struct notify_known){};
+    notifier_read_known(call->notifier, &flush->arena, flush->group_key, flush->receiver,
+                        &flush->known);
+    notify_spend(call, flush->known.alerts.n / CHEAP_ITEMS_PER_ALERT);
 }
 
 bool notify_is_selected(const struct notify_flush *flush, const struct alert_slot *slot)
@@ -68,8 +65,8 @@ static void apply_selection(const struct stage_call *call, struct notify_flush *
                             struct notify_alert *alert)
 {
     if (alert->muted || notify_is_selected(flush, alert->slot) ||
-        was_notified(flush, alert->slot->value->nflog_hash) ||
-        (was_notified(flush, nflog_no_alert) &&
+        notify_known_has(&flush->known, alert->slot->value->nflog_hash) ||
+        (notify_known_has(&flush->known, nflog_no_alert) &&
          alert_slot_state(alert->slot, call->wall) == ALERT_RESOLVED))
         return;
     alert->muted = true;
@@ -81,7 +78,7 @@ static enum stage_result stage_select(struct stage_call *call, struct notify_flu
     if (!flush->select)
         return STAGE_PASS;
     if (flush->cursor == 0)
-        notify_read_notified(call, flush);
+        notify_read_known(call, flush);
 
     /* Each call advances, so that the log is read only once. */
     do {

@@ -501,11 +501,18 @@ static void flush_step(struct stage_call *call, struct notify_flush *flush)
 
 /* ---- Flushes ---- */
 
+static void reset_muting(struct notify_flush *flush)
+{
+    flush->unmuted_count = flush->alerts_count - flush->departed_count;
+    for (size_t i = 0; i < flush->alerts_count; i++)
+        flush->alerts[i].muted = i >= flush->unmuted_count;
+}
+
 struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
                                     const struct notify_flush_spec *spec,
                                     struct notify_alert *alerts, size_t alerts_count)
 {
-    ASSERT(spec->receiver < spec->receivers->n);
+    ASSERT(spec->receiver < spec->receivers->n + spec->receivers->unused_count);
     struct notify_flush *flush = MEM_NEW(struct notify_flush);
     arena_init(&flush->arena, ARENA_NO_LIMIT);
     flush->arena.block_bytes = FLUSH_BLOCK_BYTES;
@@ -545,7 +552,9 @@ struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
 
     flush->inhibitor = spec->inhibitor;
     flush->alerts = alerts;
-    flush->alerts_count = flush->unmuted_count = alerts_count;
+    flush->alerts_count = alerts_count;
+    flush->departed_count = spec->departed_count;
+    reset_muting(flush);
     for (size_t i = 0; i < alerts_count; i++)
         if (alerts[i].state == ALERT_RESOLVED)
             notify_read_end(notifier, &alerts[i]);
@@ -667,8 +676,14 @@ const struct str *notify_flush_muted_by(const struct notify_flush *flush, size_t
 
 const struct notify_alert *notify_flush_alerts(const struct notify_flush *flush, size_t *count)
 {
-    *count = flush->alerts_count;
+    *count = flush->alerts_count - flush->departed_count;
     return flush->alerts;
+}
+
+const struct notify_alert *notify_flush_departed(const struct notify_flush *flush, size_t *count)
+{
+    *count = flush->departed_count;
+    return flush->alerts + flush->alerts_count - flush->departed_count;
 }
 
 /* ---- Events ---- */
@@ -690,10 +705,8 @@ static void restart_flush(struct notify_flush *flush)
 {
     notify_costly_remove(&flush->notifier->costly, flush);
     flush->stage = flush->cursor = 0;
-    flush->unmuted_count = flush->alerts_count;
     flush->muted_by = (struct str_list){ 0 };
-    for (size_t i = 0; i < flush->alerts_count; i++)
-        flush->alerts[i].muted = false;
+    reset_muting(flush);
 }
 
 void notifier_set_peers(struct notifier *notifier, mono_ms now,

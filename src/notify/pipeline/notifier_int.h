@@ -231,10 +231,7 @@ struct notify_flush {
     notify_progress_fn *progress;
     void *arg;
 
-    /* If `select` is set, the alerts that any log entry of the receiver lists as firing or open,
-     * in ascending order. */
-    struct nflog_hashes notified;
-    wall_ms notified_at; /* See notify_flush_notified_at(). */
+    struct notify_known known; /* It is read only if `select` is set. */
     bool follows_failure, is_relieved;
     enum flush_state state;
     struct notify_receivers *receivers;
@@ -253,7 +250,7 @@ struct notify_flush {
     mono_ms deadline;
     struct inhibitor *inhibitor;
     struct notify_alert *alerts;
-    size_t alerts_count, unmuted_count;
+    size_t alerts_count, unmuted_count, departed_count;
     size_t stage;  /* Index in notify_flush_stages. */
     size_t cursor; /* The next alert that the stage processes. */
     struct str_list muted_by;
@@ -412,11 +409,11 @@ PRINTF_LIKE(2, 3) void notify_flush_error(struct notify_flush *flush, const char
 
 /* ---- Muting (muting.c) ---- */
 
-/* Sets flush->notified from the log entries of all integrations. */
-void notify_read_notified(struct stage_call *call, struct notify_flush *flush);
+/* Sets flush->known. */
+void notify_read_known(struct stage_call *call, struct notify_flush *flush);
 bool notify_is_selected(const struct notify_flush *flush, const struct alert_slot *slot);
 
-/* Mutes the alerts that are not selected. flush->notified must have been read. */
+/* Mutes the alerts that are not selected. flush->known must have been read. */
 void notify_apply_selection(struct stage_call *call, struct notify_flush *flush);
 
 /* Mutes the alerts that have been silenced since the flush began, or are no longer selected. */
@@ -442,7 +439,7 @@ bool notify_is_superseded(struct stage_call *call, struct delivery *delivery);
 
 /* Reads the entry of an integration, with sorted lists in the scratch arena. If there is none, it
  * returns false and sets *entry to an empty one. It overwrites notifier.text. */
-bool notify_read_entry(struct stage_call *call, const struct notify_flush *flush,
+bool notify_read_entry(struct notifier *notifier, struct str group_key, struct str receiver,
                        const struct notify_integration *integration, nflog_reader *read,
                        struct nflog_entry *entry);
 

@@ -65,12 +65,13 @@ struct notify_receiver {
     bool allows_substitute; /* Its substitute_message is not false. */
 };
 
-/* The receivers that the routes of one configuration use. They are immutable and reference counted,
+/* The receivers of one configuration. They are immutable and reference counted,
  * so that an attempt in flight can outlive a reload. */
 struct notify_receivers {
     struct refcount refs;
     const struct notify_receiver *v;
-    size_t n;
+    size_t n;            /* Those that routes use. */
+    size_t unused_count; /* The others follow them. They get only the resolutions that are owed. */
     struct str external_url;
     void *context;               /* Owns the memory of this struct. */
     void (*free)(void *context); /* Called at the last release, on any thread. */
@@ -343,6 +344,9 @@ struct notify_flush_spec {
     bool follows_failure;               /* The previous flush of the group has failed. */
     bool is_relieved; /* Its time intervals mute it, but not another route with its log entries. */
 
+    /* This many alerts, which come last, are no longer routed to the group. They count as muted. */
+    size_t departed_count;
+
     /* Index in receivers. */
     size_t receiver;
     struct str group_key;
@@ -451,11 +455,16 @@ bool notify_flush_ok(const struct notify_flush *flush);
 /* Describes the latest attempt of the flush that has failed. The result is zeroed if none has. */
 struct notification_failure notify_flush_failure(const struct notify_flush *flush);
 
-/* Returns true if the receiver of a flush with `select` has got the alert as firing. */
-bool notify_flush_was_notified(const struct notify_flush *flush, const struct alert_slot *slot);
+/* What the log entries of some receivers know of a group. It is zeroed at first. */
+struct notify_known {
+    struct nflog_hashes alerts; /* Those that are firing or open there, in ascending order. */
+    wall_ms notified_at;        /* The last notification, or 0. */
+};
 
-/* Returns when the receiver of a flush with `select` was last notified of the group, or 0. */
-wall_ms notify_flush_notified_at(const struct notify_flush *flush);
+/* Adds the entries of all integrations of a receiver. The result is allocated in the arena. */
+void notifier_read_known(struct notifier *notifier, struct arena *arena, struct str group_key,
+                         const struct notify_receiver *receiver, struct notify_known *known);
+bool notify_known_has(const struct notify_known *known, uint64_t alert);
 
 /* Returns true if the flush sends only resolutions that Alertmanager would not send. It may have
  * deleted the group already. */
@@ -464,7 +473,10 @@ bool notify_flush_is_additional(const struct notify_flush *flush);
 /* Returns the names of the time intervals that muted the group. *ran is false if the time stage did
  * not run. */
 const struct str *notify_flush_muted_by(const struct notify_flush *flush, size_t *count, bool *ran);
+
+/* Return the members of the flush's group, and the alerts that have departed from it. */
 const struct notify_alert *notify_flush_alerts(const struct notify_flush *flush, size_t *count);
+const struct notify_alert *notify_flush_departed(const struct notify_flush *flush, size_t *count);
 void notify_flush_free(struct notifier *notifier, struct notify_flush *flush);
 
 #endif

@@ -84,7 +84,7 @@ static void build_receiver(struct compiled_config *compiled, const struct config
                 .alerts_max =
                     receiver_types[kind]->alerts_max ? receiver_types[kind]->alerts_max(config) : 0
             };
-            if (compiled->templates && !is_actionable)
+            if (compiled->templates && !is_actionable && from->used)
                 integrations[n - 1].omitted_texts =
                     receiver_omitted_texts(receiver_types[kind], config, compiled->templates, memo);
         }
@@ -101,7 +101,7 @@ static void build_receiver(struct compiled_config *compiled, const struct config
     };
 }
 
-/* Builds the receivers that a route refers to. */
+/* Builds the receivers, first those that a route refers to. */
 static void build_receivers(struct compiled_config *compiled, struct str external_url)
 {
     const struct config *config = compiled->config;
@@ -112,10 +112,14 @@ static void build_receivers(struct compiled_config *compiled, struct str externa
     struct omitted_texts_memo memo;
     omitted_texts_memo_init(&memo);
     for (size_t i = 0; i < config->alertmanager->receivers_count; i++)
-        if (config->alertmanager->receivers[i].used)
-            build_receiver(compiled, &config->alertmanager->receivers[i],
-                           i < nodes_count ? nodes->items[i] : NULL, &memo,
-                           &receivers[compiled->receivers.n++]);
+        compiled->receivers.n += config->alertmanager->receivers[i].used;
+    for (size_t i = 0, used_count = 0; i < config->alertmanager->receivers_count; i++) {
+        const struct config_receiver *from = &config->alertmanager->receivers[i];
+        const size_t index =
+            from->used ? used_count++ : compiled->receivers.n + compiled->receivers.unused_count++;
+        build_receiver(compiled, from, i < nodes_count ? nodes->items[i] : NULL, &memo,
+                       &receivers[index]);
+    }
     omitted_texts_memo_deinit(&memo);
     compiled->receivers.v = receivers;
     compiled->receivers.external_url = arena_str(&compiled->arena, external_url);
@@ -133,7 +137,8 @@ static bool check_tls(const struct receiver_common *common,
            err_wrap(err, "line %u", common->line);
 }
 
-/* Checks each integration, and loads the files that it reads once. */
+/* Checks each integration, and loads the files that it reads once. As in Alertmanager, those of
+ * an unused receiver cannot make the configuration invalid. */
 static bool load_receivers(struct compiled_config *compiled,
                            const struct compiled_config_options *options, struct err *err)
 {
@@ -141,13 +146,17 @@ static bool load_receivers(struct compiled_config *compiled,
     bool ok = true;
     for (size_t i = 0; ok && i < compiled->config->alertmanager->receivers_count; i++) {
         struct config_receiver *receiver = &compiled->config->alertmanager->receivers[i];
-        for (size_t kind = 0; ok && receiver->used && kind < RECEIVER_KINDS; kind++) {
+        for (size_t kind = 0; ok && kind < RECEIVER_KINDS; kind++) {
             char *integrations = receiver->kinds[kind].v;
             const struct receiver_type *type = receiver_types[kind];
             for (size_t index = 0; ok && index < receiver->kinds[kind].n; index++) {
                 void *config = integrations + index * type->bind.size;
-                ok = (options->is_checked || check_tls(config, &checked, err)) &&
-                     (!type->load || type->load(config, &compiled->env, &compiled->arena, err));
+                struct err ignored = { 0 };
+                if (receiver->used)
+                    ok = (options->is_checked || check_tls(config, &checked, err)) &&
+                         (!type->load || type->load(config, &compiled->env, &compiled->arena, err));
+                else if (type->load)
+                    (void)type->load(config, &compiled->env, &compiled->arena, &ignored);
             }
         }
     }

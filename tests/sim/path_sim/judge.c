@@ -20,15 +20,6 @@ static constexpr int TOLERANCE_S = 5;
 static constexpr unsigned GROUP = 1u << A | 1u << B;
 static constexpr int NO_DEADLINE = 0;
 
-/* The checks that tocsin is known to fail. They are not applied until it passes them. */
-enum failure { FAILURE_REROUTED_STAYS_OPEN };
-static constexpr unsigned KNOWN_FAILURES = 1u << FAILURE_REROUTED_STAYS_OPEN;
-
-static bool is_known_failure(enum failure failure)
-{
-    return KNOWN_FAILURES & 1u << failure;
-}
-
 /* What must happen to an alert by a deadline. */
 enum duty {
     DUTY_PAGE,
@@ -52,7 +43,6 @@ struct receiver {
     unsigned news;             /* They must be paged if they fire, even if `last` lists them. */
     unsigned reminders;        /* The same, because their acknowledgement has ended. */
     unsigned may_be_recorded;  /* Their end may have been found while they were muted. */
-    unsigned was_rerouted;     /* A new configuration has taken them away while they were open. */
     bool may_repeat;           /* Something since `last` may justify the same message again. */
 
     int deadlines[DUTIES][SUBJECTS];
@@ -172,7 +162,6 @@ static void receive(struct receiver *receiver, const struct story_message *messa
     receiver->open = (receiver->open | message->firing) & ~message->resolved;
     receiver->news &= ~message->firing;
     receiver->reminders &= ~message->firing;
-    receiver->was_rerouted &= receiver->open & ~message->firing;
 }
 
 /* ---- What must be sent ---- */
@@ -270,8 +259,6 @@ static void follow_facts(struct receiver *receiver, struct muting muting)
         receiver->reminders |= moment[-1].must_ack & ~moment->may_ack & listed;
     receiver->reminders &= moment->must_fire;
     receiver->may_be_recorded = (receiver->may_be_recorded | muting.may) & ~moment->must_fire;
-    if (story_has(story, receiver->now / MINUTE_S, REROUTED) != (receiver->person == OTHER))
-        receiver->was_rerouted |= receiver->open & 1u << A;
 
     /* An alert may be a new incident, or be paged again after a hand-over, an acknowledgement or a
      * postponed step. A crash can lose the record of the last second. */
@@ -318,8 +305,6 @@ static bool check_duties(struct receiver *receiver, struct muting muting)
     if (receiver->name == CHAT)
         owed &= ~receiver->may_be_recorded;
     wrong = find_overdue(receiver, DUTY_RESOLUTION, owed);
-    if (is_known_failure(FAILURE_REROUTED_STAYS_OPEN))
-        wrong &= ~receiver->was_rerouted;
     if (wrong)
         return fail(receiver, wrong, "it has ended, and is still open");
 
