@@ -292,7 +292,7 @@ static bool serve_monitor(void *arg, struct err *err)
 {
     struct app *app = arg;
 
-    /* What can lose silences or alerts is reported unless built-in alerts are off. */
+    /* What can lose silences, alerts or pages is reported unless built-in alerts are off. */
     const bool reports_all = has_builtin_alerts(app);
     const bool reports_losses =
         app->alerts && !str_eq(app->options.alerting.builtin_alerts, STR("off"));

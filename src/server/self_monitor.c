@@ -100,9 +100,14 @@ static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
         inputs.storage_not_writable = alertmanager_disk_alert_is_due(monitor->options.alerts);
         inputs.alerts_rejected = alertmanager_alerts_rejected(monitor->options.alerts) +
                                  counter_get(monitor->options.posts_rejected);
+        inputs.failing = alertmanager_failing_receivers(monitor->options.alerts);
     }
-    if (monitor->options.reports_only_losses)
+    if (monitor->options.reports_only_losses) {
+        /* Nothing is lost at an integration to which a peer can send. */
+        for (size_t i = 0; i < inputs.failing.n; i++)
+            inputs.failing.v[i].failing_integrations = 0;
         return inputs;
+    }
 
     inputs.config_error = describe_config_errors(monitor);
     inputs.expiring_certificates =
@@ -117,7 +122,6 @@ static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
         inputs.safe_mode = alertmanager_is_in_safe_mode(monitor->options.alerts);
         inputs.storage_nearly_full = alertmanager_disk_is_nearly_full(monitor->options.alerts);
         inputs.alerts_exceed_volume = alertmanager_alerts_exceed_volume(monitor->options.alerts);
-        inputs.failing = alertmanager_failing_receivers(monitor->options.alerts);
     }
 
     if (monitor->options.supervisor) {

@@ -135,7 +135,7 @@ static const struct flag flags[] = {
       "Whether the server sends alerts about its own faults, such as a crash of the metrics "
       "process or a nearly full disk. With auto, it does so in combined mode and with "
       "--config.extensions-file or --web.access-file, and otherwise only for an unusable "
-      "--storage.path and for rejected alerts.",
+      "--storage.path, rejected alerts and notifications that no replica could deliver.",
       .choices = "auto,on,off"),
     F(PROM_DURATION, alerting.builtin_keep_firing_ms, "alerts.builtin-keep-firing-for", "5m",
       "How long a built-in alert keeps firing after its cause has ended."),
