@@ -57,6 +57,8 @@ struct alert_spec {
     struct wire_time starts_at, ends_at, updated_at;
     int32_t starts_offset_s, ends_offset_s;
     bool timeout; /* The sender gave no end time, so ends_at was derived from resolve_timeout. */
+    bool
+        is_from_prometheus; /* By its User-Agent. Other senders may move the end of a resolution. */
 
     /* The rule is not firing yet, or could not be evaluated. */
     bool pending;

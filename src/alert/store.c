@@ -17,6 +17,7 @@
 #include "alert/limit_int.h"
 #include "alert/resolved_notified_int.h"
 #include "alert/schema_int.h"
+#include "alert/slow_sender_int.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/minmax.h"
@@ -1102,10 +1103,19 @@ enum alert_change alert_store_put(struct alert_store *store, struct wire_time no
         report = report_of(store, now, spec);
     }
 
+    /* So does the renewal of one whose clock is behind. */
+    const int64_t lag_ms = slow_sender_lag_ms(spec, previous, now);
+    if (lag_ms > 0) {
+        redated = *spec;
+        redated.ends_at = wire_time_add_ms(spec->ends_at, lag_ms);
+        spec = &redated;
+        report = report_of(store, now, spec);
+    }
+
     /* A report is dated by its own times, and stored with the merged ones. */
     const struct alert_spec content = slot ? merged_spec(slot, previous, spec, now) : *spec;
     date_report(store, now, set, &report);
-    report.ends_at = content.ends_at;
+    report.ends_at = lag_ms > 0 ? spec->ends_at : content.ends_at;
 
     /* Decide how soon the peers and the disk need the report, before it replaces `previous`. */
     const bool is_change = is_urgent(set, &report);
@@ -1119,6 +1129,8 @@ enum alert_change alert_store_put(struct alert_store *store, struct wire_time no
                                       .is_urgent = is_change || set->local.received_at == 0 };
     if (report.source == ALERT_SOURCE_CLIENTS)
         report.starts_at = wire_time_to_ms(content.starts_at);
+    else if (lag_ms > 0)
+        report.starts_at += lag_ms;
     else if (fast == FAST_SENDER_RESOLVED)
         report.starts_at = previous->starts_at;
     else if (fast == FAST_SENDER_NONE && !report.group && alert_source_is_one_firing(report.source))

@@ -189,6 +189,7 @@ static void add_alert(struct decoder *decoder, const struct posted_alert *posted
         .ends_at = posted->ends_at,
         .starts_offset_s = posted->starts_offset_s,
         .ends_offset_s = posted->ends_offset_s,
+        .is_from_prometheus = options->is_from_prometheus,
     };
 
     if (posted->has_starts)

@@ -33,6 +33,7 @@ struct alerts_decode_options {
     struct wire_time now;
     const struct zone *local_zone; /* The zone of the default times. NULL means UTC. */
     struct str address;            /* The sender's IP address, without the port. */
+    bool is_from_prometheus;       /* See struct alert_spec. */
     int64_t resolve_timeout_ms;
     bool classic_names; /* Set by the classic-mode feature flag. */
 

@@ -146,6 +146,8 @@ static void post_alerts(struct api_call *call)
         .now = call->now,
         .local_zone = call->config ? call->config->local_zone : NULL,
         .address = str_sub(call->req->peer, 0, str_rfind_byte(call->req->peer, ':')),
+        .is_from_prometheus =
+            str_starts(http_request_header(call->req, STR("User-Agent")), STR("Prometheus/")),
         .resolve_timeout_ms = call->config ? call->config->alertmanager->global.resolve_timeout_ms
                                            : RESOLVE_TIMEOUT_DEFAULT_MS,
         .classic_names = call->api->mode == MATCHER_CLASSIC,
