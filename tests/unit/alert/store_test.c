@@ -244,6 +244,41 @@ static void peers_copies_win_by_updated_at_then_by_end(void **state)
 }
 
 /* A group holds a reference until it has sent the resolution. */
+/* Posts a report of one firing, and returns the state of its alert. */
+static enum alert_state post_firing(int64_t received_s, int64_t ends_s, bool is_from_prometheus)
+{
+    struct label labels[2];
+    struct alert_spec spec =
+        spec_of((struct test_alert){ .received_s = received_s, .ends_s = ends_s }, labels);
+    spec.source = alert_source_of_sender(STR("http://p/graph?g0.expr=up"), STR("::1"), at_s(0));
+    spec.is_from_prometheus = is_from_prometheus;
+    post(spec);
+    return alert_slot_state(slot, spec.updated_at);
+}
+
+/* The clock of the sender is ten minutes behind. */
+static void renewals_of_a_slow_prometheus_fire(void **state)
+{
+    (void)state;
+    assert_int_equal(post_firing(600, 240, true), ALERT_RESOLVED);
+    for (int64_t sent_s = 60; sent_s <= 600; sent_s += 60)
+        assert_int_equal(post_firing(600 + sent_s, 240 + sent_s, true), ALERT_FIRING);
+    assert_int_equal(alert_slot_state(slot, at_s(1439)), ALERT_FIRING);
+    assert_int_equal(alert_slot_state(slot, at_s(1440)), ALERT_RESOLVED);
+
+    for (int64_t received_s = 1260; received_s <= 1500; received_s += 60)
+        assert_int_equal(post_firing(received_s, 660, true), ALERT_RESOLVED);
+}
+
+static void backlog_and_other_senders_do_not_fire_ended_reports(void **state)
+{
+    (void)state;
+    for (int64_t ends_s = 240; ends_s <= 480; ends_s += 60)
+        assert_int_equal(post_firing(600, ends_s, true), ALERT_RESOLVED);
+    for (int64_t now_s = 660; now_s <= 900; now_s += 60)
+        assert_int_equal(post_firing(now_s, now_s - 1, false), ALERT_RESOLVED);
+}
+
 static void referenced_alert_is_not_collected(void **state)
 {
     (void)state;
@@ -979,6 +1014,8 @@ int main(void)
         TEST(ranges_that_do_not_overlap_replace),
         TEST(direct_update_wins_despite_clock_skew),
         TEST(peers_copies_win_by_updated_at_then_by_end),
+        TEST(renewals_of_a_slow_prometheus_fire),
+        TEST(backlog_and_other_senders_do_not_fire_ended_reports),
         TEST(referenced_alert_is_not_collected),
         TEST(old_record_does_not_revive_collected_alert),
         TEST(tombstones_take_an_eighth_of_the_budget),

@@ -319,6 +319,36 @@ static void acknowledgement_stops_steps_and_keeps_the_resolution(void **state)
                              { .at = "14h30s", .to = "secondary", .resolved = "b" });
 }
 
+static void end_of_an_acknowledgement_pages_without_steps(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_wait = "30s");
+    FIRE("name=a");
+    run_until("1m");
+    acknowledge_for("name=a", "15m");
+    run_until("2m");
+    run_until("4h");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "20m30s", .to = "primary", .firing = "a" });
+}
+
+/* The second acknowledgement postpones a step that the first run had already notified. */
+static void steps_start_again_after_a_late_acknowledgement(void **state)
+{
+    (void)state;
+    CONFIGURE(.escalation = SECONDARY_AFTER_10M_TERTIARY_AFTER_20M);
+    FIRE("name=a");
+    run_until("22m");
+    acknowledge_for("name=a", "5h");
+    run_until("5h40m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "5h25m30s", .to = "primary", .firing = "a" },
+                             { .at = "5h35m30s", .to = "secondary", .firing = "a" });
+
+    acknowledge_for("name=a", "18m");
+    run_until("7h");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "6h30s", .to = "primary", .firing = "a" },
+                             { .at = "6h10m30s", .to = "tertiary", .firing = "a" });
+}
+
 static void acknowledgement_ends_the_retries_of_a_step(void **state)
 {
     (void)state;
@@ -1188,6 +1218,8 @@ int main(void)
         TEST(steps_do_not_start_while_the_primary_is_muted),
         TEST(steps_run_while_the_primary_fails),
         TEST(acknowledgement_stops_steps_and_keeps_the_resolution),
+        TEST(end_of_an_acknowledgement_pages_without_steps),
+        TEST(steps_start_again_after_a_late_acknowledgement),
         TEST(acknowledgement_ends_the_retries_of_a_step),
         TEST(silence_postpones_the_steps_and_keeps_their_gaps),
         TEST(silence_that_ends_before_a_step_postpones_nothing),

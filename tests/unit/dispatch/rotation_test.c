@@ -153,6 +153,19 @@ static void rotation_can_be_a_fallback(void **state)
                              { .at = "1h", .to = "tertiary", .firing = "a" });
 }
 
+static void reload_does_not_postpone_a_step_that_a_member_has_got(void **state)
+{
+    (void)state;
+    CONFIGURE(.escalation = "[{after: 10m, receiver: oncall}, {after: 30m, receiver: tertiary}]",
+              .receivers = "- {name: oncall, " HOURLY("[secondary, blackhole]") "}\n");
+    FIRE("name=a");
+    run_until("12m");
+    silence_for("name=a", "10m");
+    reload_same_config();
+    run_until("50m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "30m30s", .to = "tertiary", .firing = "a" });
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -165,6 +178,7 @@ int main(void)
         TEST(member_is_paged_again_before_a_postponed_step),
         TEST(failure_of_the_member_starts_the_fallback_of_the_owner),
         TEST(rotation_can_be_a_fallback),
+        TEST(reload_does_not_postpone_a_step_that_a_member_has_got),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
