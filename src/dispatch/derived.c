@@ -250,9 +250,8 @@ static void postpone_step(struct dispatch *dispatcher, const struct group *group
         const bool has_fallen_due =
             event.time > group->checked_before && event.time <= group->checked_at;
         const bool is_held_back =
-            group->muted_by_count ||
-            (alerts[i].muted && (slot->mark == ALERT_SUPPRESSED ||
-                                 is_acknowledged(dispatcher, slot, dispatcher->wall)));
+            group->muted_by_count || (alerts[i].muted && slot->mark == ALERT_SUPPRESSED) ||
+            (has_fallen_due && is_acknowledged(dispatcher, slot, dispatcher->wall));
         if (!is_held_back || !has_fallen_due ||
             event.step < state_of(dispatcher, group, slot).postponed_step)
             continue;
