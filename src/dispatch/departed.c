@@ -183,7 +183,8 @@ size_t dispatch_departed_append(struct dispatch *dispatcher, uint64_t log_id,
         alert_slot_retain(slot);
         (*alerts)[n++] = (struct notify_alert){ .slot = slot,
                                                 .updated_at = slot->updated_at,
-                                                .state = alert_slot_state(slot, dispatcher->wall) };
+                                                .state = alert_slot_state(slot, dispatcher->wall),
+                                                .muted = true };
     }
     return departure->slots.count;
 }

@@ -155,8 +155,12 @@ static void start_timers(struct dispatch *dispatcher, const struct group *group)
     const struct notify_alert *alerts = notify_flush_alerts(group->flush, &n);
     for (size_t i = 0; i < n; i++) {
         struct alert_slot *slot = alerts[i].slot;
-        if (alerts[i].muted || alert_slot_state(slot, dispatcher->wall) != ALERT_FIRING ||
-            (state_of(dispatcher, group, slot).postponed_step &&
+        if (alerts[i].muted || alert_slot_state(slot, dispatcher->wall) != ALERT_FIRING)
+            continue;
+
+        /* An acknowledgement can end while the flush retries. */
+        dispatch_derived_rewind_steps(dispatcher, group, slot);
+        if ((state_of(dispatcher, group, slot).postponed_step &&
              is_acknowledged(dispatcher, slot, dispatcher->wall)) ||
             !dispatch_group_report(dispatcher, group, slot,
                                    (struct alert_event){ .kind = ALERT_STEPS_STARTED }))

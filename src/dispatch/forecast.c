@@ -27,6 +27,7 @@ struct course {
     wall_ms at;       /* The flush to preview. */
     wall_ms change;   /* The next time from which a flush may decide differently. */
     wall_ms own_at;   /* The next flush that the group asks for itself. */
+    bool is_later;    /* An earlier flush has dealt with the resolved alerts. */
     bool was_omitted; /* A notification has left out the wanted alerts, which are then news. */
 };
 
@@ -103,7 +104,8 @@ static bool preview_flush(struct search *search, struct course *course)
     note_windows(course, route->active, route->active_count);
     note_windows(course, route->mute, route->mute_count);
     search->work += FLUSH_WORK;
-    if (duty.is_off || !route_is_open_at(route, at))
+    const bool is_open = !duty.is_off && route_is_open_at(route, at);
+    if (!is_open && course->is_later)
         return false;
 
     const struct notify_receiver *receiver =
@@ -118,7 +120,7 @@ static bool preview_flush(struct search *search, struct course *course)
     for (struct alert_slot *slot; (slot = group_members_next(&group->members, &cursor));) {
         struct notify_alert *alert = &alerts[n++];
         *alert = dispatch_group_describe_member(dispatcher, group, slot, search->now);
-        alert->muted = is_muted(search, course, slot);
+        alert->muted = !is_open || is_muted(search, course, slot);
         dispatch_derived_reopen(dispatcher, group, duty, alert);
         if (alert->muted || alert->state != ALERT_FIRING)
             continue;
@@ -131,7 +133,14 @@ static bool preview_flush(struct search *search, struct course *course)
     spec.tick = spec.taken = at;
     spec.owner = course;
     spec.select = route->kind == ROUTE_CONFIGURED ? nullptr : selects;
-    const struct notify_preview preview = notifier_preview(dispatcher->notifier, &spec, alerts, n);
+    const size_t all_count = n + dispatch_departed_append(dispatcher, group->log_id, &alerts, n);
+    for (size_t i = 0; course->is_later && i < all_count; i++)
+        if (alerts[i].state == ALERT_RESOLVED)
+            alerts[i].state = ALERT_STALE;
+    const struct notify_preview preview =
+        notifier_preview(dispatcher->notifier, &spec, alerts, all_count);
+    for (size_t i = n; i < all_count; i++)
+        alert_slot_release(alerts[i].slot);
     bool has_wanted = false;
     for (size_t i = 0; i < n && !has_wanted; i++)
         has_wanted = !alerts[i].muted && alerts[i].state == ALERT_FIRING &&
@@ -156,6 +165,7 @@ static wall_ms follow_group(struct search *search, struct group *group, wall_ms 
         course.change = course.own_at = NEVER;
         if (preview_flush(search, &course))
             return flush_at;
+        course.is_later = true;
         flush_at = course.change == NEVER ? NEVER : flush_from(dispatcher, group, course.change);
         flush_at = min_i64(flush_at, course.own_at);
     }

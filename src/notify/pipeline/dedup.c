@@ -357,7 +357,7 @@ struct notify_preview notifier_preview(struct notifier *notifier,
         (void)read_entry(&call, &flush, &flush.receiver->v[i], nflog_read, &input.entry);
         describe_integration(&call, &flush.receiver->v[i], &input);
         const struct decision decision = decision_make(&notifier->scratch, &input);
-        preview.notifies = decision.reason != NOTIFY_REASON_NONE && decision.firing_count > 0;
+        preview.notifies = decision.reason != NOTIFY_REASON_NONE;
 
         const wall_ms repeats_at = wire_time_to_ms(decision.repeats_after) + 1;
         if (decision.firing_count > 0 && !decision.skips_repeat &&
