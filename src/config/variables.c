@@ -299,9 +299,12 @@ static bool is_public(const struct walk *walk, const struct bind *entry)
     const struct bind_type *table = walk->variables->table;
     const struct bind_type *receiver = config_find_entry(table, STR("receivers"))->type;
     const struct bind_type *fallback = config_find_entry(receiver, STR("fallback"))->type;
+    const struct bind_type *step = config_find_entry(receiver, STR("escalation"))->type;
     const struct bind_type *heartbeat = config_find_entry(table, STR("heartbeats"))->type;
     return entry == config_find_entry(receiver, STR("name")) ||
            entry == config_find_entry(fallback, STR("receiver")) ||
+           entry == config_find_entry(step, STR("receiver")) ||
+           entry == config_find_entry(step, STR("after")) ||
            entry == config_find_entry(heartbeat, STR("name"));
 }
 

@@ -14,10 +14,9 @@ route:
   group_by: [alertname, instance]
   group_wait: 30s
   group_interval: 1m
-  # escalation: [{after: 15m, receiver: manager}]
   routes:
   # - {matchers: [team="db"], receiver: db}
-  - {matchers: [severity="warning"], receiver: team}
+  - {matchers: [severity="warning"], receiver: team, escalation: []}
 
 inhibit_rules:
 # A dead host is one notification for each team, and not one for everything that runs on it.
@@ -30,6 +29,7 @@ inhibit_rules:
 
 receivers:
 - name: team
+  # escalation: [{after: 15m, receiver: manager}]
   webhook_configs:
   - url_file: /etc/tocsin/secrets/receiver
     send_resolved: true

@@ -23,6 +23,8 @@ static const struct bind receiver_fields[] = {
              .always = true, .required = "missing name in receiver"),
     BIND_STR_MAP(struct config_receiver, labels_map, "labels",
                  "Labels of the receiver. The label `name` is always added."),
+    BIND_LIST(struct config_receiver, escalation, "escalation",
+              "Steps of the routes that notify this receiver.", &escalation_step_bind),
     BIND_POINTER(struct config_receiver, fallback, "fallback",
                  "Another receiver to notify while delivery to this one fails.", &fallback_bind),
     BIND_POINTER(struct config_receiver, rotation, "rotation",
@@ -199,6 +201,18 @@ void config_check_fallback_chain(const struct config *config,
     }
 }
 
+static void check_steps(const struct config_receiver *receiver, const struct names *receivers,
+                        struct config_cursor *cursor)
+{
+    const struct route_config route = { .line = receiver->line,
+                                        .escalation = receiver->escalation,
+                                        .escalation_count = receiver->escalation_count };
+    struct err err = { 0 };
+    if (!bind_failed(cursor->binding, receiver) &&
+        !route_config_check_escalation(&route, name_is_known, receivers, &err))
+        config_cursor_report(cursor, &err);
+}
+
 static void check_rotation(const struct config *config, const struct config_receiver *receiver,
                            const struct names *receivers, struct config_cursor *cursor)
 {
@@ -271,6 +285,7 @@ static void finish_receivers(struct config *config, struct names *receivers,
     for (size_t i = 0; i < config->alertmanager->receivers_count; i++) {
         const struct config_receiver *receiver = &config->alertmanager->receivers[i];
         check_fallback(config, receiver, receivers, cursor);
+        check_steps(receiver, receivers, cursor);
         check_rotation(config, receiver, receivers, cursor);
         config_check_announce(receiver, receiver->announce, cursor);
     }
@@ -390,8 +405,7 @@ static void use_integrations(struct config *config, struct config_receiver *rece
     }
 }
 
-/* Marks a receiver, its fallbacks and the members of their rotations. */
-static void mark_receiver_used(struct config *config, struct str name)
+void config_mark_receiver_used(struct config *config, struct str name)
 {
     const struct map *receivers = &config->alertmanager->receivers_by_name;
     struct config_receiver *receiver = map_get(receivers, name);
@@ -400,16 +414,16 @@ static void mark_receiver_used(struct config *config, struct str name)
             use_integrations(config, receiver);
         receiver->used = true;
         for (size_t i = 0; receiver->rotation && i < receiver->rotation->members.n; i++)
-            mark_receiver_used(config, receiver->rotation->members.v[i]);
+            config_mark_receiver_used(config, receiver->rotation->members.v[i]);
         receiver = receiver->fallback ? map_get(receivers, receiver->fallback->receiver) : NULL;
     }
 }
 
 static void mark_route_used(struct config *config, const struct route_config *route)
 {
-    mark_receiver_used(config, route->receiver);
+    config_mark_receiver_used(config, route->receiver);
     for (size_t i = 0; i < route->escalation_count; i++)
-        mark_receiver_used(config, route->escalation[i].receiver);
+        config_mark_receiver_used(config, route->escalation[i].receiver);
     for (size_t i = 0; i < route->routes_count; i++)
         mark_route_used(config, &route->routes[i]);
 }
@@ -419,7 +433,7 @@ void config_mark_used(struct config *config)
     mark_route_used(config, config->alertmanager->route);
     for (size_t i = 0; i < config->alertmanager->receivers_count; i++)
         if (config->alertmanager->receivers[i].announce)
-            mark_receiver_used(config, config->alertmanager->receivers[i].name);
+            config_mark_receiver_used(config, config->alertmanager->receivers[i].name);
 }
 
 static void warn_of_duplicate_rule_names(const struct config *config, struct notices *notices)

@@ -30,6 +30,11 @@ struct config_receiver {
     struct delayed_receiver *fallback; /* NULL if there is none. */
     struct rotation *rotation;         /* NULL if there is none. */
     struct announce_config *announce;  /* NULL if there is none. */
+    struct delayed_receiver *escalation; /* See escalation.h. */
+    size_t escalation_count;
+    bool has_extension_steps; /* `escalation` comes from the extensions file. */
+    bool has_route;           /* It has steps, and a route notifies it. */
+    bool has_replaced_steps;  /* Such a route runs other steps, or inherits an empty list. */
     enum mute_action mute_action;
     enum message_style message_style; /* If unset, the global one applies. */
     enum tristate substitute_message; /* If absent, the global one applies. */
@@ -131,5 +136,8 @@ void config_check_announce(const struct config_receiver *receiver,
 /* Sets `used` in each receiver that has `announce` or that a route reaches, and prepares the
  * integrations of those that were not marked before. The fallbacks must have no cycle. */
 void config_mark_used(struct config *config);
+
+/* Does the same for one receiver, its fallbacks and the members of their rotations. */
+void config_mark_receiver_used(struct config *config, struct str name);
 
 #endif

@@ -26,8 +26,6 @@ struct receiver_extension {
     /* Each entry belongs to the receiver's integration at the same position. */
     struct webhook_request *webhooks;
     size_t webhooks_count;
-
-    bool has_route; /* It has steps, and a route notifies the receiver. */
 };
 
 struct alerting_extensions {

@@ -20,7 +20,6 @@ struct checker {
     struct matchers path; /* The matchers of the current route and its ancestors, borrowed. */
     size_t path_capacity;
     size_t comparisons;
-    struct map64 checked_steps; /* By address, because routes share the extensions file's steps. */
 
     /* The matchers that unanchored() has compiled, and their index plus 1 by the original's
      * address. */
@@ -258,6 +257,17 @@ static struct linter enter_rotation(struct linter *linter, size_t i,
     return place;
 }
 
+static void check_schedule(const struct linter *linter, const struct rotation *rotation)
+{
+    constexpr int64_t HOUR_MS = 3'600'000;
+    if (rotation->every_ms < HOUR_MS)
+        lint_report(linter, rotation->line, "m means minutes; write about a month as 4w or 30d",
+                    "a shift lasts less than an hour, and each hand-over pages the next member");
+    if (str_eq(rotation->location, STR("Local")))
+        lint_report(linter, rotation->line, "name a time zone, such as Europe/Berlin",
+                    "with location Local, replicas in different time zones page different members");
+}
+
 void lint_rotations(struct linter *linter)
 {
     const struct config *config = linter->config;
@@ -276,6 +286,8 @@ void lint_rotations(struct linter *linter)
                                "add an integration to that receiver, or name another one",
                                "a shift notifies nobody, because receiver %s has no integrations",
                                bind_quote(rotation->members.v[k]).text);
+        if (linter->reviews & CONFIG_REVIEW_STRUCTURE)
+            check_schedule(&place, rotation);
         if (!(linter->reviews & CONFIG_REVIEW_ROLLBACK))
             continue;
 
@@ -304,6 +316,22 @@ static void check_receivers(struct linter *linter)
                            bind_quote(receiver->name).text);
         else if (receiver->fallback)
             check_delayed_receiver(linter, node, "fallback", receiver->fallback);
+
+        for (size_t k = 0; receiver->has_route && k < receiver->escalation_count; k++)
+            check_delayed_receiver(linter, node, "escalation", &receiver->escalation[k]);
+
+        /* The loader warns about the steps of the extensions file. */
+        if (receiver->escalation_count == 0 || receiver->has_extension_steps)
+            continue;
+        if (receiver->has_replaced_steps)
+            lint_report(linter, receiver->line,
+                        "keep the steps either on the receiver or on routes",
+                        "the escalation of a route replaces that of receiver %s",
+                        bind_quote(receiver->name).text);
+        else if (receiver->used && !receiver->has_route)
+            lint_report(linter, receiver->line, "move the steps to the receiver of the route",
+                        "the escalation has no effect, because no route has receiver %s",
+                        bind_quote(receiver->name).text);
     }
 }
 
@@ -340,6 +368,7 @@ static void check_steps_behind_pager(const struct linter *linter, uint32_t line,
 struct inherited {
     struct str receiver;
     const struct route_config *steps;
+    struct str steps_receiver; /* The receiver of that ancestor. */
 };
 
 static bool takes_all_alerts(void *arg, const struct route_config *route)
@@ -378,13 +407,24 @@ static void check_route(struct checker *checker, const struct route_config *rout
     struct linter *linter = checker->linter;
     if (route->receiver.n > 0)
         inherited.receiver = route->receiver;
-    if (route->escalation)
+    if (route->escalation) {
         inherited.steps = route;
-    const size_t integrations_count = config_integrations_count(linter->config, inherited.receiver);
-    check_steps_behind_pager(linter, route->line, inherited.receiver,
-                             route_config_steps(route, inherited.steps, integrations_count));
-    for (size_t i = 0; i < route->escalation_count; i++)
-        if (!map64_put(&checker->checked_steps, (uintptr_t)&route->escalation[i], checker))
+        inherited.steps_receiver = inherited.receiver;
+    }
+    const struct route_config *steps = route_config_steps(
+        route, inherited.steps, config_integrations_count(linter->config, inherited.receiver));
+    check_steps_behind_pager(linter, route->line, inherited.receiver, steps);
+    if (steps->escalation_count > 0 && route->receiver.n > 0 &&
+        !str_eq(route->receiver, inherited.steps_receiver))
+        lint_report(
+            linter, route->line,
+            "move the steps to that receiver, or give this route its own escalation, such as []",
+            "alerts for receiver %s escalate to %s, because the route inherits the steps "
+            "that line %u sets for receiver %s",
+            bind_quote(route->receiver).text, bind_quote(steps->escalation[0].receiver).text,
+            steps->line, bind_quote(inherited.steps_receiver).text);
+    if (route->escalation != config_receiver_find(linter->config, inherited.receiver)->escalation)
+        for (size_t i = 0; i < route->escalation_count; i++)
             check_delayed_receiver(linter, node, "escalation", &route->escalation[i]);
 
     struct route_index siblings;
@@ -560,7 +600,6 @@ void lint_routes(struct linter *linter)
     checker.comparisons = 0;
     check_inhibit_rules(&checker);
     mem_free(checker.path.v);
-    map64_deinit(&checker.checked_steps);
     int_map64_deinit(&checker.unanchored);
     for (size_t i = 0; i < checker.compiled.n; i++)
         matcher_deinit(&checker.compiled.v[i]);

@@ -3,6 +3,7 @@
 #include "config/loader/extensions.h"
 
 #include "base/yaml/documents.h"
+#include "config/alertmanager/escalation.h"
 #include "config/alertmanager/extension_settings.h"
 
 struct job_extension {
@@ -270,41 +271,33 @@ static void extend_receiver(struct loader *loader, struct config *config,
             entry->escalation[kept++] = step;
     }
     entry->escalation_count = kept;
+    if (kept > 0 && receiver->escalation) {
+        warn_of_override(loader, entry->line, "escalation");
+    } else if (kept > 0) {
+        receiver->escalation = entry->escalation;
+        receiver->escalation_count = kept;
+        receiver->has_extension_steps = true;
+    }
 }
 
-/* What a route inherits from its parent in the main configuration. */
-struct inherited {
-    struct str receiver;
-    bool has_escalation;
-};
-
-/* Gives the route and its descendants the steps of their receivers. */
-static void extend_routes(struct loader *loader, struct route_config *route,
-                          struct inherited inherited)
+/* Applies the steps of the file, and warns about those that do not run. The fallbacks must have no
+ * cycle. */
+static void extend_routes(struct loader *loader, struct config *config)
 {
-    if (route->receiver.n)
-        inherited.receiver = route->receiver;
-    if (route->escalation)
-        inherited.has_escalation = true;
+    config_apply_receiver_steps(config);
+    config_mark_used(config);
 
-    struct receiver_extension *entry = map_get(&loader->receivers, inherited.receiver);
-    const bool has_steps = entry && entry->escalation_count > 0;
-    if (has_steps)
-        entry->has_route = true;
-
-    if (inherited.has_escalation) {
-        if (has_steps)
+    for (size_t i = 0; i < loader->sections.alerting.receivers_count; i++) {
+        const struct receiver_extension *entry = &loader->sections.alerting.receivers[i];
+        const struct config_receiver *receiver = config_receiver_find(config, entry->name);
+        if (!receiver || !receiver->has_extension_steps)
+            continue;
+        if (receiver->has_replaced_steps)
             warn_of_override(loader, entry->line, "escalation of a route");
-    } else if (has_steps) {
-        route->escalation = entry->escalation;
-        route->escalation_count = entry->escalation_count;
-    } else {
-        /* An empty list keeps the route from inheriting the steps of its parent's receiver. */
-        route->escalation = ARENA_NEW(loader->binding.arena, struct delayed_receiver);
+        else if (!receiver->has_route)
+            notice_add(loader->binding.notices, NOTICE_WARNING, entry->line, /*fields=*/NULL, 0,
+                       "The escalation has no effect, because no route has this receiver");
     }
-
-    for (size_t i = 0; i < route->routes_count; i++)
-        extend_routes(loader, &route->routes[i], inherited);
 }
 
 static void extend_heartbeats(struct loader *loader, struct config *config)
@@ -344,16 +337,7 @@ static void extend_alerting(struct loader *loader, struct config *config)
     config_cursor_section(&loader->cursor, "receivers");
     for (size_t i = 0; i < loader->sections.alerting.receivers_count; i++)
         extend_receiver(loader, config, &loader->sections.alerting.receivers[i]);
-    if (config->alertmanager->route)
-        extend_routes(loader, config->alertmanager->route, (struct inherited){ 0 });
     extend_heartbeats(loader, config);
-
-    for (size_t i = 0; i < loader->sections.alerting.receivers_count; i++) {
-        const struct receiver_extension *entry = &loader->sections.alerting.receivers[i];
-        if (entry->escalation_count && !entry->has_route)
-            notice_add(loader->binding.notices, NOTICE_WARNING, entry->line, /*fields=*/NULL, 0,
-                       "The escalation has no effect, because no route has this receiver");
-    }
 }
 
 static void extend_jobs(struct loader *loader, struct config *config)
@@ -417,7 +401,7 @@ static bool extend(struct loader *loader, struct config *config, struct err *err
     if (!check_combination(loader, config, err))
         return false;
     if (config->alertmanager->route)
-        config_mark_used(config);
+        extend_routes(loader, config);
     return true;
 }
 

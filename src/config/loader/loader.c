@@ -11,6 +11,7 @@
 #include "base/url/url.h"
 #include "base/yaml/comments.h"
 #include "base/yaml/documents.h"
+#include "config/alertmanager/escalation.h"
 #include "config/alertmanager/lint.h"
 #include "config/loader/attribution.h"
 #include "config/loader/secret_paths.h"
@@ -382,8 +383,10 @@ static void load(struct config *config, const struct config_options *options,
     alertmanager_config_finish(config, cursor);
     if (components & ~options->excluded & CONFIG_PROMETHEUS)
         prometheus_config_finish(config, cursor, options->fs, options->environment);
-    if (cursor->binding->errors.total == 0)
+    if (cursor->binding->errors.total == 0) {
         alertmanager_config_resolve_paths(config, cursor);
+        config_apply_receiver_steps(config);
+    }
     config->template_patterns = sections->alertmanager.templates;
     config->rule_patterns = sections->prometheus.rule_files;
     config->job_patterns = sections->prometheus.scrape_config_files;
@@ -421,12 +424,8 @@ static struct str revise_message(struct config *config, const struct bind_error 
 {
     const struct config_variables *variables = &config->variables;
     struct arena *arena = &config->arena;
-    if (error->cause == ERR_CAUSE_UNKNOWN_KEY) {
-        if (str_starts(error->key, STR("receivers[")) && str_ends(error->key, STR("].escalation")))
-            return STR("unknown key; put it on a route, or on the receiver in the extensions file "
-                       "(--config.extensions-file)");
+    if (error->cause == ERR_CAUSE_UNKNOWN_KEY)
         return error->message;
-    }
 
     const struct variable_use *use = config_variables_use_at(variables, error);
     if (!use || use->is_unset)

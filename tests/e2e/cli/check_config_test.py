@@ -501,11 +501,6 @@ def test_added_functions_pass_but_block_a_rollback(tmp_path):
     )
 
 
-def test_escalation_on_a_receiver_names_the_extensions_file():
-    out = run([TOCSINCTL, "check", write_config(CONFIG % "" + "  escalation: []")]).stdout
-    assert "--config.extensions-file" in out and "remedy" not in out
-
-
 def test_rule_template_is_reported_only_if_no_data_can_render_it(tmp_path):
     failing = [".CommonLabels.job", "gt $value 1", "$value | toUpper", 'template "absent"']
     working = [

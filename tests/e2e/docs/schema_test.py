@@ -62,7 +62,7 @@ def schema_of(document):
     """Returns the name of the schema, or None if the document is another kind of file."""
     if not isinstance(document, dict):
         return None
-    if any("escalation" in receiver for receiver in document.get("receivers", [])):
+    if "route" not in document and any("escalation" in r for r in document.get("receivers", [])):
         return "extensions"
     return next((name for key, name in SCHEMA_OF_KEY.items() if key in document), None)
 

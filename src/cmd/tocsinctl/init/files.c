@@ -102,7 +102,7 @@ static void add_starter(struct arena *arena, const struct init_cluster *cluster,
     const struct init_receiver *warnings = &cluster->warning_receiver;
     const struct str settings = indented_settings(arena, &cluster->receiver);
     const struct str warning_route =
-        warnings->key.n ? STR("receiver: warnings}") : STR("receiver: team}");
+        warnings->key.n ? STR("receiver: warnings,") : STR("receiver: team,");
     const struct str name = init_common_name(cluster);
     const struct str peers = arena_join(arena, cluster->replicas, ":9094,");
     const struct replacement replacements[] = {
@@ -116,7 +116,7 @@ static void add_starter(struct arena *arena, const struct init_cluster *cluster,
           { &token_hash, 1 } },
         { STR("webhook_configs"), { &cluster->receiver.key, 1 } },
         { STR("url_file: /etc/tocsin/secrets/receiver"), { &settings, 1 } },
-        { STR("receiver: team}"), { &warning_route, 1 } },
+        { STR("receiver: team,"), { &warning_route, 1 } },
     };
     for (size_t i = 0; i < ARRAY_LEN(starter); i++)
         init_files_add(
