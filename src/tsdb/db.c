@@ -106,6 +106,15 @@ static bool check_last_chunk(const struct block *block, struct err *err)
     return ok;
 }
 
+/* Returns whether a block was imported by a tool that does not mark it, such as promtool. The head
+ * ends its blocks at a multiple of their duration, which may have been another number of minutes.
+ * An imported block ends just after its last sample. */
+static bool is_unmarked_import(const struct tsdb *db, const struct block_meta *meta)
+{
+    return block_meta_is_in_order(meta) && meta->level == 1 && meta->parents_count == 0 &&
+           meta->maxt % db->options.block_ms != 0 && meta->maxt % 60'000 != 0;
+}
+
 /* Adds a block to the scan, as either open or unreadable. */
 static void scan_block(struct tsdb *db, struct str name, const struct ulid *ulid, struct scan *scan)
 {
@@ -120,6 +129,10 @@ static void scan_block(struct tsdb *db, struct str name, const struct ulid *ulid
         failure.has_meta = true;
         block_meta_deinit(&meta);
         block = block_open(db->fs, dir, &failure.err);
+
+        /* An import lacks the server's own samples, so replay must not start at its end. */
+        if (block && is_unmarked_import(db, &block->meta))
+            block->meta.from_out_of_order = true;
 
         /* At startup, a block with a bad chunk is loaded for its other chunks, as in Prometheus. */
         if (block && !scan->is_startup && !check_last_chunk(block, &failure.err)) {
@@ -561,6 +574,10 @@ struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena 
      * iteration finds the gap between the last block and the head. */
     for (size_t i = 0; i <= db->blocks_count; i++) {
         const struct block_meta *meta = i < db->blocks_count ? &db->blocks[i]->meta : NULL;
+
+        /* Imported and late samples do not show that the other samples of their time are here. */
+        if (meta && meta->from_out_of_order && !block_meta_is_copied(meta))
+            continue;
         const int64_t next = meta && meta->mint < head_mint ? meta->mint : head_mint;
         if (next > from && (uint64_t)next - (uint64_t)from >= (uint64_t)least_ms)
             gaps[(*n)++] = (struct tsdb_gap){ from, next - 1 };

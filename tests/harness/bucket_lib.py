@@ -32,7 +32,8 @@ def make_bucket(hours, servers=("a",), step=300, start=START):
                 continue
             with open(path + "/meta.json", encoding="utf-8") as f:
                 meta = json.load(f)
-            # Align the block as a server does.
+            # Make it a block as a server writes it: in order and aligned.
+            del meta["compaction"]["hints"]
             meta["minTime"] -= meta["minTime"] % (2 * HOUR * 1000)
             meta["maxTime"] = meta["minTime"] + 2 * HOUR * 1000
             meta["thanos"] = {

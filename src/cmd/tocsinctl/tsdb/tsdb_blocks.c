@@ -15,6 +15,7 @@
 #include "model/sizes.h"
 #include "promql/promql.h"
 #include "tsdb/block/file.h"
+#include "tsdb/block/meta.h"
 #include "tsdb/tools.h"
 
 #include <inttypes.h>
@@ -615,6 +616,19 @@ static bool load_section(struct import *import, const struct section *section,
     return true;
 }
 
+/* Gives a block the hint without which a server takes it for its own, and drops the samples of its
+ * head up to the block's end. */
+static bool mark_out_of_order(struct str dir, struct err *err)
+{
+    struct block_meta meta;
+    if (!block_meta_read(fs_posix(), dir, &meta, err))
+        return false;
+    meta.from_out_of_order = true;
+    const bool ok = block_meta_write(fs_posix(), dir, &meta, err);
+    block_meta_deinit(&meta);
+    return ok;
+}
+
 /* Writes the block of a section and prints its line of the table. */
 static bool import_section(struct import *import, const struct section *section, struct err *err)
 {
@@ -631,6 +645,9 @@ static bool import_section(struct import *import, const struct section *section,
 
     struct tsdb_block_info info;
     if (!tsdb_builder_finish(builder, import->ctl->arena, &info, err))
+        return false;
+    if (info.ulid.n > 0 &&
+        !mark_out_of_order(PATH("%.*s/%.*s", STR_ARG(import->dir), STR_ARG(info.ulid)), err))
         return false;
     if (import->verbose && !import->ctl->flags.quiet && info.ulid.n > 0) {
         write_blocks(import->ctl, &info, 1, !import->header_printed, import->flags->human);
@@ -739,13 +756,9 @@ static const struct command create_blocks_from_command = {
     .values_bytes = sizeof(struct create_blocks_flags),
     FLAGS(create_blocks_flags),
     COMMANDS(&backfill_rules_command, &backfill_openmetrics_command),
-    .help =
-        "Write blocks of historical data.\n\n"
-        "Move the new blocks into a server's TSDB directory to make them available to queries.\n\n"
-        "Warning: backfill only times before the start of the server's head, which holds about the "
-        "last three hours (see prometheus_tsdb_head_min_time_seconds). If a new block overlaps the "
-        "head, the next restart drops the head's samples up to the end of that block, for all "
-        "series. Prometheus does the same.",
+    .help = "Write blocks of historical data.\n\n"
+            "Move the new blocks into a server's TSDB directory to make them available to queries. "
+            "They may overlap the server's own samples.",
     .examples = "% tsdb create-blocks-from -r openmetrics samples.om new-blocks",
 };
 
