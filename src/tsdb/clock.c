@@ -4,9 +4,9 @@
  * - W1: A rewind moves every sample after the present into blocks in the directory future.<time>,
  *   which nothing reads. <time> is what the clock showed before. The earlier samples of the head go
  *   into evicted blocks (evict.c), and all series leave the head. Appenders fail meanwhile.
- * - W2: A clock that is now behind looks like one that was ahead, so nothing is deleted. If the
- *   clock jumps forward past <time>, the samples of the period that it skipped return. If it gets
- *   there by running, that period has new samples, and the old ones stay aside.
+ * - W2: A clock that is now behind looks like one that was ahead, so nothing is deleted. Whenever
+ *   the clock jumps forward before <time>, the samples of the period that it skips return. A period
+ *   that it passes by running has new samples, and the old ones stay aside.
  * - W3: A block that returns does not count as in-order, so it never moves the start of replay past
  *   samples that only the head has.
  * - W4: The last reading of the clock is stored in a file, to compare it across a restart. Samples
@@ -230,18 +230,22 @@ static void continue_rewind(struct tsdb *db, wall_ms now)
 
 /* ---- returning (W2, W3) ---- */
 
-/* Brings the samples from `from` on of a block that was set aside into the data directory. */
+/* Brings the samples in [from, to) of a block that was set aside into the data directory, and sets
+ * *is_changed if the block overlaps that period. */
 static bool return_block(struct tsdb *db, wall_ms now, struct block *block, int64_t from,
-                         struct err *err)
+                         int64_t to, bool *is_changed, struct err *err)
 {
-    if (block->meta.maxt <= from)
+    if (block->meta.maxt <= from || block->meta.mint >= to)
         return true;
+    *is_changed = true;
     block->meta.from_out_of_order |= block_meta_is_in_order(&block->meta);
-    if (block->meta.mint >= from)
+    if (block->meta.mint >= from && block->meta.maxt <= to)
         return block_meta_write(db->fs, buf_view(&block->dir.text), &block->meta, err) &&
                move_block(db, block, tsdb_dir(db), err);
 
-    struct block_meta part = part_of(db, now, block, from, INT64_MAX);
+    /* The whole block may return later, and would be deleted if a part named it as its parent. */
+    struct block_meta part = part_of(db, now, block, from, to);
+    part.parents_count = 0;
     bool written = false;
     const bool ok =
         compact_blocks(db->fs, tsdb_dir(db), &block, 1, &part, /*stop=*/NULL, &written, err);
@@ -250,12 +254,13 @@ static bool return_block(struct tsdb *db, wall_ms now, struct block *block, int6
 }
 
 /* Calls return_block() for the blocks in a directory. Errors are logged. */
-static void return_blocks(struct tsdb *db, wall_ms now, struct str aside, int64_t from)
+static void return_blocks(struct tsdb *db, wall_ms now, struct str aside, int64_t from, int64_t to)
 {
     struct buf names = { 0 };
     struct err err = { 0 };
     struct str name;
     struct ulid ulid;
+    bool is_changed = false;
     bool ok = db->fs->list(db->fs, aside, &names, &err);
 
     for (struct str rest = buf_view(&names); file_names_next(&rest, &name);) {
@@ -263,18 +268,17 @@ static void return_blocks(struct tsdb *db, wall_ms now, struct str aside, int64_
             continue;
         struct block *block =
             block_open(db->fs, PATH("%.*s/%.*s", STR_ARG(aside), STR_ARG(name)), &err);
-        ok = block && return_block(db, now, block, from, &err) && ok;
+        ok = block && return_block(db, now, block, from, to, &is_changed, &err) && ok;
         block_release(block);
     }
     buf_deinit(&names);
 
-    if (tsdb_reload(db, &err) && ok)
-        log_info("The clock has returned to its earlier time, and so have the samples that were "
-                 "moved out of use",
-                 LOG_STR("dir", aside));
-    else
+    if ((is_changed && !tsdb_reload(db, &err)) || !ok)
         log_error("Failed to bring back the samples that were moved out of use",
                   LOG_STR("dir", aside), LOG_ERR(&err));
+    else if (is_changed)
+        log_info("The clock has jumped forward, brought back the samples of the skipped period",
+                 LOG_STR("dir", aside));
     (void)!db->fs->remove(db->fs, aside, &err);
 }
 
@@ -288,10 +292,13 @@ static void return_skipped(struct tsdb *db, wall_ms from, wall_ms now)
 
     for (struct str rest = buf_view(&names); file_names_next(&rest, &name);) {
         int64_t left_at;
-        if (str_starts(name, STR(NAME_FUTURE)) &&
-            num_parse_i64(str_from(name, sizeof NAME_FUTURE - 1), 10, &left_at) && from < left_at &&
-            left_at <= now)
-            return_blocks(db, now, PATH("%.*s/%.*s", STR_ARG(tsdb_dir(db)), STR_ARG(name)), from);
+        if (!str_starts(name, STR(NAME_FUTURE)) ||
+            !num_parse_i64(str_from(name, sizeof NAME_FUTURE - 1), 10, &left_at) || left_at <= from)
+            continue;
+
+        /* No further jump is to be expected if the rest of the error is too small to notice. */
+        const int64_t to = left_at <= now + STEP_MS_MIN ? INT64_MAX : now + 1;
+        return_blocks(db, now, PATH("%.*s/%.*s", STR_ARG(tsdb_dir(db)), STR_ARG(name)), from, to);
     }
     buf_deinit(&names);
 }

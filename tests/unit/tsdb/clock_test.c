@@ -8,6 +8,7 @@
 
 #include "lib/memfs.h"
 #include "tsdb/db_int.h"
+#include "tsdb/tools.h"
 
 #define START  INT64_C(1700006400000) /* A multiple of the block duration. */
 #define SECOND INT64_C(1000)
@@ -223,6 +224,68 @@ static void samples_return_after_a_clock_that_was_behind(void **state)
     }
 }
 
+/* Each wrong clock runs for a minute, and the samples of that minute may stay aside. */
+static void samples_return_after_a_clock_that_is_corrected_in_steps(void **state)
+{
+    (void)state;
+    const int64_t errors[] = { -DAY, -50 * MINUTE, -5 * MINUTE, 2 * HOUR };
+    constexpr size_t ERRORS = ARRAY_LEN(errors);
+    for (size_t steps = 0; steps < ERRORS * ERRORS * ERRORS; steps++) {
+        const bool restarts = steps % 3 != 0;
+        begin((struct tsdb_options){ .snapshot_on_shutdown = steps % 3 == 2 });
+        run_for(3 * HOUR + 20 * MINUTE);
+        for (size_t i = 0, rest = steps; i < 3; i++, rest /= ERRORS) {
+            set_error(errors[rest % ERRORS], restarts);
+            run_for(MINUTE);
+        }
+        set_error(0, restarts);
+        run_for(MINUTE);
+        assert_in_range(count(RIGHT), f.written - 3, f.written);
+
+        run_for(2 * HOUR);
+        restart();
+        assert_in_range(count(RIGHT), f.written - 3, f.written);
+        end();
+    }
+}
+
+/* The block of the first import ends in the head. That of the second would expire all others. */
+static void import_costs_no_sample_of_the_server(void **state)
+{
+    (void)state;
+    const int64_t offsets[] = { -MINUTE, 30 * DAY };
+    for (size_t i = 0; i < ARRAY_LEN(offsets); i++) {
+        struct arena arena;
+        struct rng rng;
+        struct err err = { 0 };
+        struct appender *appender;
+        struct tsdb_block_info info;
+        const struct label label = { STR("__name__"), STR("m") };
+        arena_init(&arena, ARENA_NO_LIMIT);
+        rng_seed(&rng, 1);
+        begin((struct tsdb_options){ 0 });
+        run_for(4 * HOUR + 30 * MINUTE);
+
+        struct tsdb_builder *builder =
+            tsdb_builder_new(f.options.fs, f.options.dir, 2 * HOUR, now(), &rng, &err);
+        assert_true(tsdb_builder_appender(builder, &appender, &err));
+        assert_int_equal(append_sample(appender, &(series_ref){ 0 }, &(struct labels){ &label, 1 },
+                                       now() + offsets[i], WRONG),
+                         APPEND_OK);
+        assert_true(append_commit(appender, &err));
+        assert_true(tsdb_builder_finish(builder, &arena, &info, &err));
+
+        for (int round = 0; round < 3; round++) {
+            restart();
+            run_for(2 * HOUR);
+            assert_int_equal(count(RIGHT), f.written);
+            assert_int_equal(count(WRONG), 1);
+        }
+        end();
+        arena_deinit(&arena);
+    }
+}
+
 static void sample_of_a_fast_sender_causes_no_rewind(void **state)
 {
     (void)state;
@@ -358,6 +421,8 @@ int main(void)
         cmocka_unit_test(blocks_from_the_future_are_set_aside),
         cmocka_unit_test(block_of_a_continued_range_supersedes_the_early_one),
         cmocka_unit_test(samples_return_after_a_clock_that_was_behind),
+        cmocka_unit_test(samples_return_after_a_clock_that_is_corrected_in_steps),
+        cmocka_unit_test(import_costs_no_sample_of_the_server),
         cmocka_unit_test(sample_of_a_fast_sender_causes_no_rewind),
         cmocka_unit_test(out_of_order_block_from_the_future_expires_nothing),
         cmocka_unit_test(rewind_waits_for_appenders_and_briefly_for_queries),
