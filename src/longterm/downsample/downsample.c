@@ -162,9 +162,6 @@ static bool is_histogram_encoding(uint8_t encoding)
 static bool parse_aggregates(const struct encoded_chunk *chunk, struct aggr_chunk *parsed,
                              struct err *err)
 {
-    if (chunk->encoding != CHUNK_AGGR)
-        return err_set(err, ERR_CORRUPT, "a chunk of encoding %u in a downsampled block",
-                       chunk->encoding);
     if (!aggr_chunk_decode(chunk->bytes, parsed, err))
         return false;
 
@@ -210,10 +207,9 @@ static bool holds_histograms(const struct downsampler *downsampler, const struct
                                      : in->v[i].encoding);
 }
 
-bool downsample_series(void *arg, const struct chunk_list *in, struct chunk_list *out,
-                       struct err *err)
+static bool downsample_runs(struct downsampler *downsampler, const struct chunk_list *in,
+                            struct chunk_list *out, struct err *err)
 {
-    struct downsampler *downsampler = arg;
     /* A resolution of 0 means raw input. Any other input consists of aggregate chunks. */
     if (downsampler->from_ms) {
         MEM_RESERVE(downsampler->parsed, downsampler->parsed_capacity, in->n);
@@ -237,6 +233,38 @@ bool downsample_series(void *arg, const struct chunk_list *in, struct chunk_list
             return false;
     }
     return true;
+}
+
+/* Appends the chunks of a downsampled series to `out`, with raw ones at the resolution of the
+ * others. Older versions of Thanos left such chunks, most of them empty. */
+static bool aggregate_raw_chunks(int64_t resolution_ms, const struct chunk_list *in,
+                                 struct chunk_list *out, struct err *err)
+{
+    struct downsampler downsampler = { .to_ms = resolution_ms };
+    bool ok = true;
+    for (size_t i = 0; ok && i < in->n; i++) {
+        if (in->v[i].encoding == CHUNK_AGGR)
+            chunk_list_borrow(out, &in->v[i]);
+        else
+            ok = downsample_runs(&downsampler, &(struct chunk_list){ .v = &in->v[i], .n = 1 }, out,
+                                 err);
+    }
+    downsampler_deinit(&downsampler);
+    return ok;
+}
+
+bool downsample_series(void *arg, const struct chunk_list *in, struct chunk_list *out,
+                       struct err *err)
+{
+    struct downsampler *downsampler = arg;
+    if (downsampler->from_ms == 0)
+        return downsample_runs(downsampler, in, out, err);
+
+    struct chunk_list aggregated = { .arena = out->arena };
+    const bool ok = aggregate_raw_chunks(downsampler->from_ms, in, &aggregated, err) &&
+                    downsample_runs(downsampler, &aggregated, out, err);
+    chunk_list_deinit(&aggregated);
+    return ok;
 }
 
 void downsampler_deinit(struct downsampler *downsampler)

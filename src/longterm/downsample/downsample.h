@@ -1,6 +1,7 @@
 /* Converts the chunks of one series into chunks of aggregates: raw samples to one point per 5
- * minutes, and those to one point per hour. The output is byte for byte that of Thanos. The chunk
- * format is in tsdb/block/chunkenc/aggr.h.
+ * minutes, and those to one point per hour. The output is byte for byte that of Thanos, except for
+ * the start and the resets of a histogram (histograms.c). The chunk format is in
+ * tsdb/block/chunkenc/aggr.h.
  *
  * downsample_series() is a rewrite callback for compact_blocks_with(), which handles labels, the
  * index and files:

@@ -33,7 +33,7 @@ MUST_CHECK bool downsample_aggregated_floats(struct downsampler *downsampler,
                                              struct chunk_list *out, struct err *err);
 
 /* These two functions do the same for histograms. They start a new chunk where the zero threshold
- * or the custom bounds change. */
+ * or the custom bounds change, and at a counter reset. */
 MUST_CHECK bool downsample_raw_histograms(struct downsampler *downsampler,
                                           const struct raw_sample *samples, size_t n,
                                           struct chunk_list *out, struct err *err);

@@ -6,7 +6,12 @@
  *   the chunk.
  * - H2: Where zero threshold or custom bounds change, the batch is cut, for the same reason.
  * - H3: Intermediate histograms are freed after each window, so a long series needs the memory of
- *   one window. */
+ *   one window.
+ * - H4: A reset cuts the batch too. Otherwise the total would end above the first value of the next
+ *   chunk, which looks like another reset. Of several resets in a window of raw samples, only the
+ *   last one cuts.
+ * - H5: At the start of a series and after a reset, the counter begins with the first sample. The
+ *   increase within the first window would be unknown without it. */
 #include "longterm/downsample/downsample_int.h"
 
 #include "base/minmax.h"
@@ -18,6 +23,7 @@ struct chunk_builder {
     struct histogram_chunk sum, counter;
     struct xor_chunk *count;
     int64_t mint, maxt;
+    bool keeps_first; /* H5 */
 };
 
 /* Appends a histogram. `first` is the reset flag for the chunk's header, and is used only if the
@@ -199,6 +205,9 @@ static bool write_totals(struct chunk_builder *builder, struct windows windows, 
     bool gauge = total.hint == RESET_GAUGE, ok = true;
 
     for (size_t current = 0; ok && windows_next(&windows, builder); current ^= 1) {
+        if (builder->keeps_first && !gauge && windows.from == 0 && windows.v[0].t < windows.t)
+            add_to_chunk(&builder->counter, windows.v[0].t, &total, FLAG_UNKNOWN);
+
         const struct float_histogram carried = total;
         arena_reset(&arenas[current]);
         float_histogram_copy(&arenas[current], &carried, &total);
@@ -243,15 +252,44 @@ static bool is_compatible(const struct raw_sample *a, const struct raw_sample *b
     return false;
 }
 
+/* Returns whether a counter was reset between two samples. */
+static bool is_reset(const struct raw_sample *before, const struct raw_sample *now)
+{
+    const enum counter_reset_hint hint = now->h ? now->h->hint : now->fh->hint;
+    if (hint != RESET_UNKNOWN)
+        return hint == RESET_YES;
+
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const struct float_histogram earlier = at_schema(&arena, before, HISTOGRAM_SCHEMA_MAX);
+    const struct float_histogram later = at_schema(&arena, now, HISTOGRAM_SCHEMA_MAX);
+    const bool result = float_histogram_is_reset(&arena, &later, &earlier);
+    arena_deinit(&arena);
+    return result;
+}
+
+/* Returns the end of the chunk that starts at sample `from` (H2, H4). */
+static size_t find_chunk_end(const struct raw_sample *samples, size_t from, size_t n,
+                             int64_t resolution_ms)
+{
+    size_t to = from + 1, last_reset = 0;
+    for (; to < n && is_compatible(&samples[to - 1], &samples[to]); to++) {
+        if (last_reset && samples[to].t > window_end(samples[last_reset].t, resolution_ms))
+            break;
+        if (is_reset(&samples[to - 1], &samples[to]))
+            last_reset = to;
+    }
+    return last_reset ? last_reset : to;
+}
+
 bool downsample_raw_histograms(struct downsampler *downsampler, const struct raw_sample *samples,
                                size_t n, struct chunk_list *out, struct err *err)
 {
     bool ok = true;
     for (size_t from = 0, to; ok && from < n; from = to) {
-        to = from + 1;
-        while (to < n && is_compatible(&samples[to - 1], &samples[to]))
-            to++;
+        to = find_chunk_end(samples, from, n, downsampler->to_ms);
         struct chunk_builder builder = builder_start(downsampler);
+        builder.keeps_first = from > 0 ? is_reset(&samples[from - 1], &samples[from]) : out->n == 0;
         const struct windows windows = { .v = samples + from,
                                          .n = to - from,
                                          .resolution_ms = downsampler->to_ms };
@@ -295,29 +333,51 @@ static struct windows part_windows(const struct downsampler *downsampler)
                              .resolution_ms = downsampler->to_ms };
 }
 
-/* Sets *compatible if the histograms of two chunks can share a chunk. Chunks that
- * downsample_raw_histograms() separated stay separate. */
-static bool check_chunks_compatible(struct downsampler *downsampler, const struct aggr_chunk *a,
-                                    const struct aggr_chunk *b, struct arena *arena,
-                                    bool *compatible, struct err *err)
+/* How a chunk relates to the one before it. */
+enum border { BORDER_CONTINUES, BORDER_INCOMPATIBLE, BORDER_RESET };
+
+/* Sets *last to the last point of an aggregate in a chunk, and *first to its first point in the
+ * next one. A point that does not exist has no histogram. */
+static bool read_border(struct downsampler *downsampler, const struct aggr_chunk pair[2],
+                        enum aggregate aggregate, struct arena *arena, struct raw_sample *last,
+                        struct raw_sample *first, struct err *err)
 {
-    *compatible = false;
-    if (!read_part(downsampler, a, 1, AGGR_SUM, arena, err))
+    const struct raw_samples *samples = &downsampler->samples;
+    if (!read_part(downsampler, &pair[0], 1, aggregate, arena, err))
         return false;
-    if (downsampler->samples.n == 0)
-        return true;
-    struct raw_sample last = downsampler->samples.v[downsampler->samples.n - 1];
-    if (!read_part(downsampler, b, 1, AGGR_SUM, arena, err))
+    *last = samples->n > 0 ? samples->v[samples->n - 1] : (struct raw_sample){ 0 };
+    if (!read_part(downsampler, &pair[1], 1, aggregate, arena, err))
         return false;
-    *compatible = downsampler->samples.n > 0 && is_compatible(&last, &downsampler->samples.v[0]);
+    *first = samples->n > 0 ? samples->v[0] : (struct raw_sample){ 0 };
     return true;
 }
 
-/* Appends one chunk that is computed from n compatible chunks of a finer resolution. */
+/* Chunks that downsample_raw_histograms() separated stay separate. */
+static bool find_border(struct downsampler *downsampler, const struct aggr_chunk pair[2],
+                        struct arena *arena, enum border *border, struct err *err)
+{
+    struct raw_sample last, first;
+    if (!read_border(downsampler, pair, AGGR_COUNTER, arena, &last, &first, err))
+        return false;
+    if (is_compatible(&last, &first) && is_reset(&last, &first)) {
+        *border = BORDER_RESET;
+        return true;
+    }
+
+    if (!read_border(downsampler, pair, AGGR_SUM, arena, &last, &first, err))
+        return false;
+    *border = is_compatible(&last, &first) ? BORDER_CONTINUES : BORDER_INCOMPATIBLE;
+    return true;
+}
+
+/* Appends one chunk that is computed from n compatible chunks of a finer resolution. `start` is
+ * the border before them. */
 static bool join_aggregates(struct downsampler *downsampler, const struct aggr_chunk *chunks,
-                            size_t n, struct arena *arena, struct chunk_list *out, struct err *err)
+                            size_t n, enum border start, struct arena *arena,
+                            struct chunk_list *out, struct err *err)
 {
     struct chunk_builder builder = builder_start(downsampler);
+    builder.keeps_first = start == BORDER_RESET || out->n == 0;
     bool ok = read_part(downsampler, chunks, n, AGGR_COUNTER, arena, err) &&
               write_totals(&builder, part_windows(downsampler), err) &&
               read_part(downsampler, chunks, n, AGGR_SUM, arena, err) &&
@@ -336,15 +396,15 @@ bool downsample_aggregated_histograms(struct downsampler *downsampler,
     bool ok = true;
     arena_init(&arena, ARENA_NO_LIMIT);
 
+    enum border border = BORDER_CONTINUES;
     for (size_t from = 0, to; ok && from < n; from = to) {
-        bool compatible = true;
+        const enum border start = border;
         for (to = from + 1; ok && to < n; to++) {
-            ok = check_chunks_compatible(downsampler, &chunks[to - 1], &chunks[to], &arena,
-                                         &compatible, err);
-            if (!compatible)
+            ok = find_border(downsampler, &chunks[to - 1], &arena, &border, err);
+            if (border != BORDER_CONTINUES)
                 break;
         }
-        ok = ok && join_aggregates(downsampler, chunks + from, to - from, &arena, out, err);
+        ok = ok && join_aggregates(downsampler, chunks + from, to - from, start, &arena, out, err);
         arena_reset(&arena);
     }
 
