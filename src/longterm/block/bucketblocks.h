@@ -104,8 +104,11 @@ struct bucket_blocks { /* All blocks of a bucket, sorted by ULID. */
 };
 void bucket_blocks_deinit(struct bucket_blocks *all);
 
+/* The value of the only label of a block whose servers have no labels but replica labels. */
+#define LABEL_VALUE_DEDUPED "deduped"
+
 /* Returns whether every label of a block is an external label of a server. A subset suffices,
- * because merged blocks of an HA pair lack the replica label. */
+ * because merged blocks of an HA pair lack the replica label, or have LABEL_VALUE_DEDUPED. */
 bool block_belongs_to(struct labels block, struct labels external);
 
 /* Calls one(job, i) for each i < n, possibly in parallel, and waits for all calls to return. */

@@ -13,7 +13,7 @@ static struct labels deduplicated_labels(struct arena *arena, struct labels labe
     const struct labels kept = labels_without(arena, labels, *without);
     if (kept.n > 0 || labels.n == 0)
         return kept;
-    const struct label placeholder = { without->v[0], STR("deduped") };
+    const struct label placeholder = { without->v[0], STR(LABEL_VALUE_DEDUPED) };
     return labels_copy(arena, (struct labels){ &placeholder, 1 });
 }
 

@@ -82,8 +82,22 @@ static void queue_read(struct read_list *reads, struct bucket *bucket, struct bu
     };
 }
 
+/* A deduplicated block names only the compactor's first replica label, which a server need not
+ * have. The others are recognized by their usual names, such as prometheus_replica. */
+static bool has_only_replica_labels(struct labels external, struct str first)
+{
+    for (size_t i = 0; i < external.n; i++)
+        if (!str_eq(external.v[i].name, first) && !str_contains(external.v[i].name, STR("replica")))
+            return false;
+    return true;
+}
+
 bool block_belongs_to(struct labels block, struct labels external)
 {
+    if (block.n == 1 && str_eq(block.v[0].value, STR(LABEL_VALUE_DEDUPED)) &&
+        has_only_replica_labels(external, block.v[0].name))
+        return true;
+
     for (size_t i = 0; i < block.n; i++)
         if (!str_eq(labels_get(external, block.v[i].name), block.v[i].value))
             return false;

@@ -374,9 +374,26 @@ static void bucket_blocks_are_grouped_by_resolution_and_labels(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
+/* The compactor writes this label only for servers that have no labels but replica labels. */
+static void deduped_block_belongs_to_servers_without_other_labels(void **state)
+{
+    const struct label deduped = { STR("node"), STR("deduped") };
+    const struct label names[] = { { STR("cluster"), STR("c") },
+                                   { STR("node"), STR("a") },
+                                   { STR("prometheus_replica"), STR("a") } };
+    const struct labels block = { &deduped, 1 };
+    (void)state;
+    assert_true(block_belongs_to(block, (struct labels){ names + 1, 1 }));
+    assert_true(block_belongs_to(block, (struct labels){ names + 1, 2 }));
+    assert_true(block_belongs_to(block, (struct labels){ names + 2, 1 }));
+    assert_false(block_belongs_to(block, (struct labels){ names, 1 }));
+    assert_false(block_belongs_to(block, (struct labels){ names, 2 }));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(deduped_block_belongs_to_servers_without_other_labels),
         TEST(meta_json_is_uploaded_last_and_removed_first),
         TEST(failed_bucket_upload_leaves_no_partial_block),
         TEST(downloaded_block_equals_uploaded_block),
