@@ -54,18 +54,25 @@ enum view_aggregate view_aggregate_for(struct str function)
     return needs_of(function).aggregate;
 }
 
+bool view_compares_samples(struct str function)
+{
+    return needs_of(function).two_points;
+}
+
 int64_t view_resolution(int64_t max_ms, struct str function, int64_t range_ms)
 {
-    const bool limited = range_ms > 0 && range_ms / 2 < max_ms && needs_of(function).two_points;
-    return limited ? range_ms / 2 : max_ms;
+    const int64_t limit_ms = needs_of(function).two_points ? range_ms / 2 : range_ms;
+    return range_ms > 0 && limit_ms < max_ms ? limit_ms : max_ms;
 }
 
 static struct view_lane_reader reader_of(const struct view_series *series)
 {
-    return (struct view_lane_reader){ .aggregate = series->aggregate,
-                                      .remove_resets = series->aggregate == VIEW_AGGREGATE_COUNTER,
-                                      .mint = series->mint,
-                                      .maxt = series->maxt };
+    return (struct view_lane_reader){
+        .aggregate = series->aggregate,
+        .remove_resets = series->aggregate == VIEW_AGGREGATE_COUNTER && !series->keeps_resets,
+        .mint = series->mint,
+        .maxt = series->maxt
+    };
 }
 
 static bool has_overlaps(const struct view_series *series)

@@ -27,8 +27,11 @@ enum view_aggregate view_aggregate_for(struct str function);
 /* Returns the value of store_request.aggregates that fetches the aggregate. */
 unsigned view_aggregates(enum view_aggregate aggregate);
 
-/* Returns the coarsest resolution for a selector, at most max_ms. A function that compares samples
- * needs two points within range_ms, which is 0 for an instant selector. */
+/* Returns whether the function needs two points, because it compares them. */
+bool view_compares_samples(struct str function);
+
+/* Returns the coarsest resolution for a selector, at most max_ms. A range needs a point, or two if
+ * the function compares samples. range_ms is 0 for an instant selector. */
 int64_t view_resolution(int64_t max_ms, struct str function, int64_t range_ms);
 
 struct view_series {
@@ -38,6 +41,10 @@ struct view_series {
     int64_t mint, maxt; /* of the query; samples outside take no part in deduplication */
     bool dedup;         /* If false, a sample is kept if it is later than all samples before it. */
     bool is_counter;    /* Values are adjusted where the output changes to another replica. */
+
+    /* A counter keeps its own values, so that the samples of other sources can continue it. This
+     * needs all aggregates, and does not apply to view_replicas_read(). */
+    bool keeps_resets;
 };
 
 /* Appends the samples in [mint, maxt] to `out`. The chunks of all replicas are in `series`.

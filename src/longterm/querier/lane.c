@@ -64,6 +64,10 @@ static bool decode_chunk(struct view_lane_reader *reader, const struct store_chu
         if (reader->aggregate == VIEW_AGGREGATE_AVERAGE)
             return decode_averages(chunk, out, err);
         part = part_of(chunk, reader->aggregate);
+        if (reader->aggregate == VIEW_AGGREGATE_COUNTER && part->encoding == CHUNK_FLOAT_HISTOGRAM)
+            return view_histogram_counter_read(chunk, out, err);
+        if (reader->aggregate == VIEW_AGGREGATE_COUNTER && !reader->remove_resets)
+            return view_float_counter_read(chunk, out, err);
     }
     if (!reader->remove_resets)
         return decode_part(part, out, err);

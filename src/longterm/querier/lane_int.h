@@ -22,6 +22,16 @@ MUST_CHECK bool view_lane_reader_append(struct view_lane_reader *reader,
                                         const struct store_chunk *chunk, struct columns *out,
                                         struct err *err);
 
+/* Append the counter aggregate of a downsampled chunk, with about the values and the resets of the
+ * raw samples. They fail like view_lane_reader_append().
+ *
+ * For floats, the increase stays exact. Histograms need this only if the chunk was not cut at their
+ * resets, as by Thanos. The increase of up to two windows is then counted again after the chunk. */
+[[nodiscard]] bool view_float_counter_read(const struct store_chunk *chunk, struct columns *out,
+                                           struct err *err);
+[[nodiscard]] bool view_histogram_counter_read(const struct store_chunk *chunk, struct columns *out,
+                                               struct err *err);
+
 /* Removes the samples outside [mint, maxt], starting at the given indexes. The samples
  * must be in ascending order. */
 

@@ -7,6 +7,7 @@
 #include "base/minmax.h"
 #include "longterm/querier/dedup.h"
 #include "longterm/querier/exemplars_int.h"
+#include "longterm/querier/fill.h"
 #include "longterm/querier/metadata_apis_io.h"
 
 #include <stdlib.h>
@@ -47,13 +48,18 @@ struct part { /* A series as one store sent it. */
     fingerprint replica;
     struct str message;
 };
+struct selector_needs { /* How the series of one select are read. */
+    enum view_aggregate aggregate;
+    bool is_counter;
+    struct view_fill fill;
+    int64_t warn_above_ms; /* A coarser resolution was not requested, and changes the result. */
+};
 struct joined_series { /* The parts from all stores that have the same labels. */
     struct series base;
     struct view_querier *querier;
     const struct part *parts;
     size_t parts_count;
-    enum view_aggregate aggregate;
-    bool is_counter;
+    const struct selector_needs *needs;
 };
 struct joined_set {
     struct series_set base;
@@ -253,15 +259,6 @@ static bool chunks_of(const struct part *parts, size_t n, struct store_chunks *o
     return !failed || err_set(err, ERR_INVALID, "a store sent a corrupt chunk");
 }
 
-static void keep_chunks_in_range(struct store_chunks *chunks, int64_t mint, int64_t maxt)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < chunks->n; i++)
-        if (chunks->v[i].maxt >= mint && chunks->v[i].mint <= maxt)
-            chunks->v[kept++] = chunks->v[i];
-    chunks->n = kept;
-}
-
 /* Reads a series with interval deduplication. `settings` holds the settings that all replicas
  * share. */
 static bool read_by_interval(const struct joined_series *series, struct view_series settings,
@@ -292,26 +289,49 @@ static bool read_by_interval(const struct joined_series *series, struct view_ser
     return ok;
 }
 
+/* Reads the samples of all replicas as one series. `input` has the chunks of all of them. */
+static bool read_replicas(const struct joined_series *series, const struct view_series *input,
+                          int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+{
+    return series->querier->storage->view->by_interval
+               ? read_by_interval(series, *input, mint, maxt, out, err)
+               : view_series_read(input, mint, maxt, out, err);
+}
+
 static bool joined_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
                         struct err *err)
 {
     const struct joined_series *series = container_of(base, struct joined_series, base);
-    struct view_series input = { .aggregate = series->aggregate,
-                                 .mint = series->querier->base.mint,
-                                 .maxt = series->querier->base.maxt,
-                                 .dedup = series->querier->storage->options.dedup &&
-                                          series->querier->storage->options.replica_labels.n,
-                                 .is_counter = series->is_counter };
-    if (series->querier->storage->view->by_interval)
-        return read_by_interval(series, input, mint, maxt, out, err);
-
+    struct view_querier *querier = series->querier;
+    const struct selector_needs *needs = series->needs;
     struct store_chunks chunks = { 0 };
     bool ok = chunks_of(series->parts, series->parts_count, &chunks, err);
-    if (!base->ops->reads_whole)
-        keep_chunks_in_range(&chunks, mint, maxt);
-    input.chunks = chunks.v;
-    input.chunks_count = chunks.n;
-    ok = ok && view_series_read(&input, mint, maxt, out, err);
+    struct view_series input = { .chunks = chunks.v,
+                                 .chunks_count = chunks.n,
+                                 .aggregate = needs->aggregate,
+                                 .mint = querier->base.mint,
+                                 .maxt = querier->base.maxt,
+                                 .dedup = querier->storage->options.dedup &&
+                                          querier->storage->options.replica_labels.n,
+                                 .is_counter = needs->is_counter };
+
+    /* A store sends coarser data than was requested if it has no other. */
+    int64_t coarsest_ms = 0;
+    for (size_t i = 0; i < chunks.n; i++)
+        coarsest_ms = max_i64(view_chunk_resolution(&chunks.v[i]), coarsest_ms);
+    if (coarsest_ms > needs->warn_above_ms)
+        record_warning(querier, view_resolution_warning(coarsest_ms));
+
+    if (ok && view_fill_applies(&needs->fill, coarsest_ms)) {
+        struct columns points = { .account = out->account };
+        view_fill_widen(&input.mint, &input.maxt);
+        ok = read_replicas(series, &input, input.mint, input.maxt, &points, err) &&
+             view_fill_points(&needs->fill, &chunks, &points, max_i64(mint, querier->base.mint),
+                              min_i64(maxt, querier->base.maxt), out, err);
+        columns_deinit(&points);
+    } else if (ok) {
+        ok = read_replicas(series, &input, mint, maxt, out, err);
+    }
     mem_free(chunks.v);
     return ok;
 }
@@ -431,11 +451,9 @@ static bool set_next(struct series_set *base, struct series **s, struct err *err
 }
 static const struct series_set_ops set_ops = { .next = set_next };
 
-/* Sorts the collected parts, and returns a set with one series for each distinct label set.
- * `function` is the PromQL function around the selector. The values for xrate() and xincrease()
- * are not adjusted between replicas. */
+/* Sorts the collected parts, and returns a set with one series for each distinct label set. */
 static struct series_set *join_series(struct view_querier *querier, struct collector *collector,
-                                      struct str function)
+                                      const struct selector_needs *needs)
 {
     struct joined_set *set = ARENA_NEW(querier->base.arena, struct joined_set);
     struct part *parts = arena_alloc_array(querier->base.arena, collector->n, sizeof *parts);
@@ -455,10 +473,7 @@ static struct series_set *join_series(struct view_querier *querier, struct colle
                                                    .querier = querier,
                                                    .parts = &parts[i],
                                                    .parts_count = same,
-                                                   .aggregate = view_aggregate_for(function),
-                                                   .is_counter = view_aggregate_for(function) ==
-                                                                     VIEW_AGGREGATE_COUNTER &&
-                                                                 !str_starts(function, STR("x")) };
+                                                   .needs = needs };
     }
     return &set->base;
 }
@@ -496,7 +511,7 @@ struct requested_set {
     struct series_set base;
     struct view_querier *querier;
     struct responses *responses;
-    struct str function;
+    struct selector_needs needs;
     struct series_set *joined; /* NULL until the responses have been read. */
     struct err failure;
 };
@@ -509,7 +524,7 @@ static bool await_series(struct requested_set *set, struct err *err)
                                        .charge.arena = set->querier->base.arena };
         if (send_calls(set->querier, &set->failure) &&
             collect_series(set->querier, set->responses, &collector, &set->failure))
-            set->joined = join_series(set->querier, &collector, set->function);
+            set->joined = join_series(set->querier, &collector, &set->needs);
         mem_free(collector.parts);
         query_charge_remove(&collector.charge, collector.charge.bytes);
     }
@@ -523,6 +538,19 @@ static bool requested_set_next(struct series_set *base, struct series **series, 
     return await_series(set, err) && series_set_next(set->joined, series, err);
 }
 static const struct series_set_ops requested_set_ops = { .next = requested_set_next };
+
+/* The values for xrate() and xincrease() are not adjusted between replicas. */
+static struct selector_needs needs_of(const struct store_request *request)
+{
+    const struct select_hints *hints = &request->hints;
+    const enum view_aggregate aggregate = view_aggregate_for(hints->function);
+    return (struct selector_needs){
+        .aggregate = aggregate,
+        .is_counter = aggregate == VIEW_AGGREGATE_COUNTER && !str_starts(hints->function, STR("x")),
+        .fill = view_fill_for(hints, request->resolution_ms),
+        .warn_above_ms = max_i64(request->resolution_ms, view_adequate_resolution(hints)),
+    };
+}
 
 static bool view_select(struct querier *base, const struct matchers *matchers,
                         const struct select_hints *hints, struct series_set **out, struct err *err)
@@ -560,7 +588,7 @@ static bool view_select(struct querier *base, const struct matchers *matchers,
     *set = (struct requested_set){ .base.ops = &requested_set_ops,
                                    .querier = querier,
                                    .responses = querier->responses,
-                                   .function = request.hints.function };
+                                   .needs = needs_of(&request) };
     *out = &set->base;
     return options->batches_selects || await_series(set, err);
 }

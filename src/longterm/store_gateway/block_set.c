@@ -22,43 +22,45 @@ void block_set_sort(struct known_block *blocks, size_t n)
     mem_sort(blocks, n, sizeof *blocks, compare_blocks);
 }
 
-struct choice {
-    const struct known_block **v;
-    size_t n;
-};
-
-/* Adds a block unless it has been chosen already. */
-static void add_choice(struct choice *chosen, const struct known_block *block)
+/* Selects a block for [mint, maxt], which is later than all earlier calls. Returns the new number
+ * of selected blocks. */
+static size_t add_choice(struct chosen_block *chosen, size_t n, const struct known_block *block,
+                         int64_t mint, int64_t maxt)
 {
-    for (size_t i = 0; i < chosen->n; i++)
-        if (chosen->v[i] == block)
-            return;
-    chosen->v[chosen->n++] = block;
-}
-
-/* Sweeps over the time range. At each instant, the blocks of the coarsest permitted resolution
- * that contain it are chosen. The sweep then jumps to the next instant at which that set can
- * change: where one of those blocks ends, or where a block that is at least as coarse starts. */
-size_t block_set_choose(const struct known_block *blocks, size_t n, int64_t mint, int64_t maxt,
-                        int64_t max_ms, const struct known_block **out)
-{
-    struct choice chosen = { out, 0 };
-
-    for (int64_t t = mint, next; t <= maxt && t < INT64_MAX; t = next) {
-        int64_t finest_ms = INT64_MIN; /* finer blocks are hidden at t */
-        next = INT64_MAX;
-
-        for (const struct known_block *block = blocks;
-             block < blocks + n && block->resolution_ms >= finest_ms; block++) {
-            if (block->resolution_ms > max_ms || block->maxt <= t)
-                continue;
-            int64_t boundary = block->mint > t ? block->mint : block->maxt;
-            next = min_i64(boundary, next);
-            if (block->mint <= t) {
-                add_choice(&chosen, block);
-                finest_ms = block->resolution_ms;
-            }
+    for (size_t i = n; i-- > 0;) {
+        if (chosen[i].block == block) {
+            chosen[i].maxt = maxt;
+            return n;
         }
     }
-    return chosen.n;
+    chosen[n] = (struct chosen_block){ block, mint, maxt };
+    return n + 1;
+}
+
+/* Sweeps over the time range, from one start or end of a block to the next. */
+size_t block_set_choose(const struct known_block *blocks, size_t n, int64_t mint, int64_t maxt,
+                        int64_t max_ms, struct chosen_block *out)
+{
+    size_t count = 0;
+    for (int64_t t = mint, next; t <= maxt && t < INT64_MAX; t = next) {
+        const struct known_block *best = nullptr, *block = blocks;
+        next = INT64_MAX;
+
+        /* Once a block is permitted, the finer ones that follow it are hidden. */
+        for (; block < blocks + n; block++) {
+            if (best && best->resolution_ms <= max_ms && block->resolution_ms < best->resolution_ms)
+                break;
+            if (block->maxt <= t)
+                continue;
+            next = min_i64(block->mint > t ? block->mint : block->maxt, next);
+            if (block->mint <= t && (!best || block->resolution_ms < best->resolution_ms))
+                best = block;
+        }
+
+        for (const struct known_block *end = block; best && best < end; best++) {
+            if (best->mint <= t && t < best->maxt)
+                count = add_choice(out, count, best, t, min_i64(next - 1, maxt));
+        }
+    }
+    return count;
 }

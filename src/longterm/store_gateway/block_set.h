@@ -14,10 +14,16 @@ struct known_block {
 /* Sorts the blocks of one label set for block_set_choose(). */
 void block_set_sort(struct known_block *blocks, size_t n);
 
+struct chosen_block {
+    const struct known_block *block;
+    int64_t mint, maxt; /* The first and the last time for which it was selected. */
+};
+
 /* Selects, from sorted blocks with equal labels, those that cover [mint, maxt]. It prefers the
- * coarsest resolution up to max_ms and fills gaps with finer ones. Stores each selected block once
- * in `out`, which must have room for n, and returns their number. */
+ * coarsest resolution up to max_ms and fills gaps with finer ones. Where there are none, it takes
+ * the finest of the others. Stores each selected block once in `out`, which must have room for n,
+ * and returns their number. */
 size_t block_set_choose(const struct known_block *blocks, size_t n, int64_t mint, int64_t maxt,
-                        int64_t max_ms, const struct known_block **out);
+                        int64_t max_ms, struct chosen_block *out);
 
 #endif

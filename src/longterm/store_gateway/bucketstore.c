@@ -15,6 +15,8 @@
 #include "longterm/store_gateway/block_set.h"
 #include "resource/query_context.h"
 
+#include <stdckdint.h>
+
 #define CACHE_BYTES_DEFAULT ((uint64_t)10 << 30)
 
 struct block_entry { /* A block, shared by all views that contain it. */
@@ -39,6 +41,10 @@ struct block_entry { /* A block, shared by all views that contain it. */
 };
 struct label_set {
     struct labels labels;
+
+    /* Imported and late samples are a set of their own. Their blocks have only some samples of
+     * their time, so they neither hide another resolution nor are hidden by one. */
+    bool is_out_of_order;
     struct known_block *blocks;
     size_t blocks_count, blocks_capacity;
 };
@@ -317,6 +323,18 @@ static void make_room(struct bucket_store *store, struct view *view)
     }
 }
 
+static struct label_set *find_or_add_set(struct view *view, struct labels labels,
+                                         bool is_out_of_order)
+{
+    for (size_t i = view->sets_count; i-- > 0;)
+        if (view->sets[i].is_out_of_order == is_out_of_order &&
+            labels_eq(view->sets[i].labels, labels))
+            return &view->sets[i];
+    view->sets[view->sets_count] = (struct label_set){ .labels = labels_copy(&view->arena, labels),
+                                                       .is_out_of_order = is_out_of_order };
+    return &view->sets[view->sets_count++];
+}
+
 /* Builds a view of the accepted blocks, without redundant ones. It shares the entries of `old`,
  * which may be NULL, so that cached blocks stay open. */
 static struct view *build_view(struct bucket_store *store, const struct view *old, wall_ms now)
@@ -335,21 +353,20 @@ static struct view *build_view(struct bucket_store *store, const struct view *ol
     block_groups_build(&groups, accepted, n, &(struct str_list){ 0 });
 
     view->blocks = arena_alloc_array(&view->arena, n, sizeof *view->blocks);
-    view->sets = arena_alloc_array(&view->arena, groups.n, sizeof *view->sets);
+    view->sets = arena_alloc_array(&view->arena, 2 * groups.n, sizeof *view->sets);
 
     /* Groups with equal labels and different resolutions form one label set. */
     for (size_t g = 0; g < groups.n; g++) {
-        struct label_set *set = view->sets;
-        while (set < view->sets + view->sets_count && !labels_eq(set->labels, groups.v[g].labels))
-            set++;
-        if (set == view->sets + view->sets_count) {
-            set->labels = labels_copy(&view->arena, groups.v[g].labels);
-            view->sets_count++;
-        }
+        struct label_set *sets[2] = { nullptr };
         for (size_t i = 0; i < groups.v[g].n; i++) {
             const struct bucket_block *block = groups.v[g].v[i];
             if (block_group_covers(&groups.v[g], block))
                 continue;
+            const bool is_out_of_order = block->meta.from_out_of_order;
+            if (!sets[is_out_of_order])
+                sets[is_out_of_order] = find_or_add_set(view, groups.v[g].labels, is_out_of_order);
+
+            struct label_set *set = sets[is_out_of_order];
             ARENA_RESERVE(&view->arena, set->blocks, set->blocks_capacity, set->blocks_count + 1);
             set->blocks[set->blocks_count++] =
                 (struct known_block){ block->meta.mint, block->meta.maxt,
@@ -430,25 +447,39 @@ bool bucket_store_sync(struct bucket_store *store, wall_ms now, struct err *err)
 
 /* ---- requests ---- */
 
+/* Returns whether a block was selected only because none has an acceptable resolution. */
+static bool is_fallback(const struct store_request *request, const struct chosen_block *chosen)
+{
+    return request->kind == STORE_METHOD_SERIES &&
+           chosen->block->resolution_ms > request->resolution_ms;
+}
+
 static size_t choose_for_request(const struct label_set *set, const struct store_request *request,
-                                 const struct known_block **out)
+                                 struct chosen_block *out)
 {
     size_t n = 0;
-    if (request->kind == STORE_METHOD_SERIES)
-        return block_set_choose(set->blocks, set->blocks_count, request->mint, request->maxt,
-                                request->resolution_ms, out);
+    if (request->kind != STORE_METHOD_SERIES) {
+        /* Label names and values are read from blocks of every resolution. */
+        for (size_t i = 0; i < set->blocks_count; i++)
+            if (set->blocks[i].mint <= request->maxt && set->blocks[i].maxt > request->mint)
+                out[n++] = (struct chosen_block){ &set->blocks[i], request->mint, request->maxt };
+        return n;
+    }
 
-    /* Label names and values are read from blocks of every resolution. */
-    for (size_t i = 0; i < set->blocks_count; i++)
-        if (set->blocks[i].mint <= request->maxt && set->blocks[i].maxt > request->mint)
-            out[n++] = &set->blocks[i];
+    /* A client that asks for no aggregate cannot read a downsampled chunk. */
+    const bool reads_aggregates = request->skip_chunks || request->aggregates > 1u << STORE_RAW;
+    const size_t count = block_set_choose(set->blocks, set->blocks_count, request->mint,
+                                          request->maxt, request->resolution_ms, out);
+    for (size_t i = 0; i < count; i++)
+        if (reads_aggregates || !is_fallback(request, &out[i]))
+            out[n++] = out[i];
     return n;
 }
 
 /* A block that a request needs. */
 struct needed_block {
     struct labels external;
-    int64_t resolution_ms;
+    struct chosen_block chosen;
     struct block_entry *entry;
     struct block *block; /* A reference, or NULL with the reason in `err`. */
     struct err err;
@@ -488,11 +519,26 @@ static bool add_part(struct arena *arena, const struct store_request *request,
                      struct strs *warnings, struct err *err)
 {
     if (needed->block) {
-        struct querier *querier = block_querier(needed->block, arena, request->mint, request->maxt);
+        const struct chosen_block *chosen = &needed->chosen;
+        const struct known_block *known = chosen->block;
+        int64_t mint = request->mint, maxt = request->maxt;
+
+        /* Such a block is read only where it is needed, up to the next point on each side. */
+        if (is_fallback(request, chosen)) {
+            if (ckd_sub(&mint, chosen->mint, known->resolution_ms))
+                mint = INT64_MIN;
+            if (ckd_add(&maxt, chosen->maxt, known->resolution_ms))
+                maxt = INT64_MAX;
+        }
+
+        struct querier *querier = block_querier(needed->block, arena, mint, maxt);
         if (request->borrows_labels)
             block_querier_reuse_labels(querier);
-        parts[(*n)++] = (struct store_part){ labels_copy(arena, needed->external), querier,
-                                             needed->resolution_ms };
+        parts[(*n)++] = (struct store_part){ .external = labels_copy(arena, needed->external),
+                                             .querier = querier,
+                                             .resolution_ms = known->resolution_ms,
+                                             .mint = known->mint,
+                                             .maxt = known->maxt - 1 };
         block_release(needed->block); /* the querier has its own reference */
         return true;
     }
@@ -524,16 +570,16 @@ static bool store_open(void *arg, struct arena *arena, const struct store_reques
     struct needed_blocks needed = {
         .store = store, .v = arena_alloc_array(arena, view->blocks_count, sizeof *needed.v)
     };
-    const struct known_block **chosen =
-        arena_alloc_array(arena, view->blocks_count, sizeof(struct known_block *));
+    struct chosen_block *chosen = arena_alloc_array(arena, view->blocks_count, sizeof *chosen);
     for (size_t i = 0; i < view->sets_count; i++) {
         size_t count = matchers_allow_external(&request->matchers, view->sets[i].labels)
                            ? choose_for_request(&view->sets[i], &clamped, chosen)
                            : 0;
         for (size_t k = 0; k < count; k++)
-            needed.v[needed.n++] = (struct needed_block){ .external = view->sets[i].labels,
-                                                          .resolution_ms = chosen[k]->resolution_ms,
-                                                          .entry = view->blocks[chosen[k]->index] };
+            needed.v[needed.n++] =
+                (struct needed_block){ .external = view->sets[i].labels,
+                                       .chosen = chosen[k],
+                                       .entry = view->blocks[chosen[k].block->index] };
     }
 
     open_all(&needed);

@@ -221,8 +221,12 @@ static bool read_chunk(struct store_call *call, const struct encoded_chunk *enco
 
     if (!aggr_chunk_decode(encoded->bytes, &aggr, err))
         return false;
+
+    /* A reader finds the resets within the counter of a histogram by its other two aggregates. */
+    const bool sends_all = call->request.aggregates & (1u << (1 + AGGR_COUNTER)) &&
+                           aggr.parts[AGGR_COUNTER].encoding == CHUNK_FLOAT_HISTOGRAM;
     for (size_t i = 0; i < AGGREGATES; i++)
-        if (call->request.aggregates & (1u << (1 + i)))
+        if (sends_all || call->request.aggregates & (1u << (1 + i)))
             out->parts[1 + i] = aggr.parts[i];
     return true;
 }
@@ -358,9 +362,17 @@ static bool send_warnings(struct store_call *call)
 
 static bool serve_series(struct store_call *call, struct err *err)
 {
-    for (size_t i = 0; i < call->parts_count; i++)
-        if (!gather_part(call, &call->parts[i], err))
+    for (size_t i = 0; i < call->parts_count; i++) {
+        const struct store_part *part = &call->parts[i];
+        if (!gather_part(call, part, err))
             return false;
+
+        /* A block that is coarser than requested also supplies the points next to the range. */
+        if (part->resolution_ms > call->request.resolution_ms) {
+            call->request.mint = min_i64(part->querier->mint, call->request.mint);
+            call->request.maxt = max_i64(part->querier->maxt, call->request.maxt);
+        }
+    }
     mem_sort(call->rows, call->rows_count, sizeof(struct row *), compare_rows);
     if (!write_rows(call, err))
         return false;

@@ -16,7 +16,9 @@
 struct store_part {
     struct labels external;  /* sorted */
     struct querier *querier; /* Covers the range of the request. store_serve() closes it. */
-    int64_t resolution_ms;   /* The resolution, if the part is a block of a bucket. */
+
+    /* If the part is a block of a bucket, its resolution and the first and last time in it. */
+    int64_t resolution_ms, mint, maxt;
 };
 
 /* Sends one response message. Returns false if the client has gone away. */

@@ -3,8 +3,8 @@
  * this server's own blocks are used.
  *
  * Downsampled blocks are used for functions that work on aggregates, at a resolution no coarser
- * than a fifth of the query step. If the bucket fails, the query gets a warning and lacks that
- * data.
+ * than a fifth of the query step. A coarser one is used where no other exists, with a warning if
+ * that changes the result. If the bucket fails, the query gets a warning and lacks that data.
  *
  * Any thread may use the storage. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_BUCKET_STORAGE_H

@@ -204,9 +204,9 @@ static void promql_functions_select_their_downsampled_aggregates(void **state)
     assert_int_equal(view_aggregate_for(STR_EMPTY), VIEW_AGGREGATE_AVERAGE);
 
     /* The query accepts a resolution of 1 hour and has a range of 10 minutes. rate() needs two
-     * points in the range, so it gets 5 minutes. */
+     * points in the range, so it gets 5 minutes. max_over_time() needs one. */
     assert_int_equal(view_resolution(3600000, STR("rate"), 600000), 300000);
-    assert_int_equal(view_resolution(3600000, STR("max_over_time"), 600000), 3600000);
+    assert_int_equal(view_resolution(3600000, STR("max_over_time"), 600000), 600000);
 }
 
 /* ---- scenario commands (samples use the text format of lib/samples_text.h) ---- */
@@ -245,7 +245,7 @@ static void chunk(void)
 
 /* Prints the deduplicated samples. read-with-penalty-dedup reads the first replica's chunks, and
  * read-with-interval-dedup reads all replicas. Both take [FUNCTION] [--no-deduplication] [--from=
- * --to=] [--query-from= --query-to=]. */
+ * --to=] [--query-from= --query-to=] [--keep-resets]. */
 static void read_samples(void)
 {
     const int64_t mint = scenario_span("from", INT64_MIN), maxt = scenario_span("to", INT64_MAX);
@@ -260,7 +260,8 @@ static void read_samples(void)
                                      scenario_span("query-from", INT64_MIN),
                                      scenario_span("query-to", INT64_MAX),
                                      !scenario_has("no-deduplication"),
-                                     requested_aggregate == VIEW_AGGREGATE_COUNTER };
+                                     requested_aggregate == VIEW_AGGREGATE_COUNTER,
+                                     scenario_has("keep-resets") };
 
     /* A read must append, so this sentinel must stay in place. It is not printed. */
     columns_push(&out, INT64_MAX, 7);
