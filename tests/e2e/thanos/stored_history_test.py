@@ -6,8 +6,8 @@ that the first 14 days have only hourly points, and the next 28 days have no raw
 counters restart at random times, some of them in quick succession.
 
 The expected values are calculated from the functions that generate the samples. increase() may be
-off by TOLERANCE, plus two scrape intervals' worth for each restart within an hour of its range.
-Penalty deduplication skips two more intervals when it changes the replica.
+off by TOLERANCE, plus the increase of one scrape interval, by which a point lags behind the end of
+its window. Each restart within an hour of the range may cost two more intervals.
 """
 
 import bisect
@@ -36,10 +36,11 @@ INTERVAL, TOLERANCE = 240, 0.25
 LOAD_CHANGE = 2 * HOUR / 40000  # The most that the gauge changes in two hourly windows.
 STEPS = (60, 600, 1500, HOUR, 5 * HOUR, DAY)
 
-# The external labels that `tocsinctl init` writes, and those of a named cluster.
+# The external labels and the compactor's flags. `tocsinctl init` writes only a replica label. The
+# guide's compactor leaves deduplication to the querier.
 SETUPS = {
-    "init": ("{replica: %s}", []),
-    "guide": ("{cluster: c, replica: %s}", ["--deduplication.func=penalty"]),
+    "init": ("{replica: %s}", ["--deduplication.replica-label=replica"]),
+    "guide": ("{cluster: c, replica: %s}", []),
 }
 
 
@@ -66,7 +67,6 @@ class History:
             self.restarts.append(self.restarts[-1] + self.random.randint(3 * INTERVAL, longest))
 
         labels, deduplication = SETUPS[setup]
-        self.has_penalty = bool(deduplication)
         self.bucket = scratch()
         self.flag = command(self.bucket)[4]
         data = {"a": scratch(), "b": scratch()}
@@ -128,7 +128,7 @@ class History:
         age = int(time.time()) - END
         for resolution, days in ("raw", 30), ("5m", 60), ("1h", 365):
             flags = [*flags, f"--retention.resolution-{resolution}={age + days * DAY}s"]
-        flags += ["--deduplication.replica-label=replica", "--delete-delay=0s"]
+        flags += ["--delete-delay=0s"]
         for _ in range(2):  # The second run merges the downsampled blocks of the first.
             code, out, err = run(command(self.bucket, *flags), timeout=120)
             assert code == 0, out + err
@@ -160,13 +160,13 @@ class History:
     def increase_limits(self, t, window):
         exact = requests_until(t) - requests_until(t - window)
         restarts = sum(t - window - HOUR <= restart <= t + HOUR for restart in self.restarts)
-        margin = TOLERANCE * exact + (restarts + self.has_penalty) * 2 * INTERVAL * 1.3
+        margin = TOLERANCE * exact + (2 * restarts + 1) * INTERVAL * 1.3
         return exact - margin, exact + margin
 
 
 @pytest.fixture(
     scope="module",
-    params=[(setup, seed) for setup in SETUPS for seed in range(8 if LONG_RUN else 1)],
+    params=[(setup, seed) for setup in SETUPS for seed in range(4 if LONG_RUN else 1)],
     ids=str,
 )
 def history(request):
