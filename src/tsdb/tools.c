@@ -345,6 +345,7 @@ struct tsdb_builder {
     struct path dir, tmp;
     struct ulid ulid;
     struct head head;
+    bool is_out_of_order;
 };
 
 struct tsdb_builder *tsdb_builder_new(struct fs *fs, struct str dir, int64_t block_ms, wall_ms now,
@@ -371,6 +372,11 @@ struct tsdb_builder *tsdb_builder_new(struct fs *fs, struct str dir, int64_t blo
     builder->head.mapper.fs = NULL; /* The mapper is not open, so head_deinit() must skip it. */
     tsdb_builder_abandon(builder);
     return NULL;
+}
+
+void tsdb_builder_mark_out_of_order(struct tsdb_builder *builder)
+{
+    builder->is_out_of_order = true;
 }
 
 bool tsdb_builder_appender(struct tsdb_builder *builder, struct appender **out, struct err *err)
@@ -404,10 +410,15 @@ bool tsdb_builder_finish(struct tsdb_builder *builder, struct arena *arena,
         ok = head_write_block(&builder->head, buf_view(&builder->dir.text), &meta, &written, err);
     }
 
+    /* With the hint, head_write_block() would have written only out-of-order samples. */
+    const struct str dir =
+        PATH("%.*s/%s", STR_ARG(buf_view(&builder->dir.text)), builder->ulid.text);
+    meta.from_out_of_order = builder->is_out_of_order;
+    if (ok && written && meta.from_out_of_order)
+        ok = block_meta_write(builder->fs, dir, &meta, err);
+
     if (ok && written) {
-        struct block *block = block_open(
-            builder->fs, PATH("%.*s/%s", STR_ARG(buf_view(&builder->dir.text)), builder->ulid.text),
-            err);
+        struct block *block = block_open(builder->fs, dir, err);
         ok = block != NULL;
         if (ok)
             *info = info_of(block, arena);

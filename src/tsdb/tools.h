@@ -63,6 +63,10 @@ struct tsdb_builder;
 MUST_CHECK struct tsdb_builder *tsdb_builder_new(struct fs *fs, struct str dir, int64_t block_ms,
                                                  wall_ms now, struct rng *rng, struct err *err);
 
+/* Gives the block the hint without which a server takes it for its own, and drops the samples of
+ * its head up to the block's end. */
+void tsdb_builder_mark_out_of_order(struct tsdb_builder *b);
+
 /* Opens an appender. It must be committed or rolled back before the builder is finished. */
 MUST_CHECK bool tsdb_builder_appender(struct tsdb_builder *b, struct appender **out,
                                       struct err *err);

@@ -15,7 +15,6 @@
 #include "model/sizes.h"
 #include "promql/promql.h"
 #include "tsdb/block/file.h"
-#include "tsdb/block/meta.h"
 #include "tsdb/tools.h"
 
 #include <inttypes.h>
@@ -616,19 +615,6 @@ static bool load_section(struct import *import, const struct section *section,
     return true;
 }
 
-/* Gives a block the hint without which a server takes it for its own, and drops the samples of its
- * head up to the block's end. */
-static bool mark_out_of_order(struct str dir, struct err *err)
-{
-    struct block_meta meta;
-    if (!block_meta_read(fs_posix(), dir, &meta, err))
-        return false;
-    meta.from_out_of_order = true;
-    const bool ok = block_meta_write(fs_posix(), dir, &meta, err);
-    block_meta_deinit(&meta);
-    return ok;
-}
-
 /* Writes the block of a section and prints its line of the table. */
 static bool import_section(struct import *import, const struct section *section, struct err *err)
 {
@@ -638,6 +624,7 @@ static bool import_section(struct import *import, const struct section *section,
                                                     import->now++, &import->rng, err);
     if (!builder)
         return false;
+    tsdb_builder_mark_out_of_order(builder);
     if (!load_section(import, section, builder, err)) {
         tsdb_builder_abandon(builder);
         return false;
@@ -645,9 +632,6 @@ static bool import_section(struct import *import, const struct section *section,
 
     struct tsdb_block_info info;
     if (!tsdb_builder_finish(builder, import->ctl->arena, &info, err))
-        return false;
-    if (info.ulid.n > 0 &&
-        !mark_out_of_order(PATH("%.*s/%.*s", STR_ARG(import->dir), STR_ARG(info.ulid)), err))
         return false;
     if (import->verbose && !import->ctl->flags.quiet && info.ulid.n > 0) {
         write_blocks(import->ctl, &info, 1, !import->header_printed, import->flags->human);
