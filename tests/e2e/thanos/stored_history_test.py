@@ -28,6 +28,8 @@ from harness.bucket_lib import HOUR, command, make_bucket, metas
 from harness.thanos_lib import querier_of, ready, role, server, value_at
 from harness.tsdb_lib import write
 
+pytestmark = pytest.mark.busy
+
 DAY = 24 * HOUR
 START = 1440 * 14 * DAY  # The compactor's largest blocks start at multiples of 14 days.
 END = START + 76 * DAY
