@@ -72,6 +72,12 @@ static void build_receiver(struct compiled_config *compiled, const struct config
         for (size_t i = 0; i < from->kinds[kind].n; i++) {
             const void *config = config_receiver_integration(from, (enum receiver_kind)kind, i);
             const struct receiver_common *common = config;
+            if (!from->used && receiver_types[kind]->use) {
+                const size_t size = receiver_types[kind]->bind.size;
+                void *copy = memcpy(arena_alloc(&compiled->arena, size), config, size);
+                receiver_types[kind]->use(copy, &compiled->arena);
+                config = copy;
+            }
             integrations[n++] = (struct notify_integration){
                 .type = receiver_types[kind],
                 .config = config,
