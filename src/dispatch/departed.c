@@ -76,9 +76,9 @@ static bool is_routed(struct dispatch *dispatcher, const struct alert_slot *slot
     /* An old resolution has routes, but no groups. */
     struct arena *scratch = &dispatcher->scratch;
     for (size_t i = 0; i < cached->set->n_all; i++) {
-        if (groups[i])
-            continue;
         const struct route *route = route_tree_at(dispatcher->config.routes, cached->set->v[i]);
+        if (groups[i] || dispatch_derived_is_dormant(dispatcher, route))
+            continue;
         buf_reset(&dispatcher->text);
         route_group_key_write(
             &dispatcher->text, route,
@@ -235,6 +235,19 @@ void dispatch_departed_step(struct dispatch *dispatcher)
         arm_timer(dispatcher, departure, dispatcher->now);
         if (int_map64_get(&all->groups_by_log, departure->log_id) == 0)
             start_flush(dispatcher, departure);
+    }
+}
+
+void dispatch_departed_return(struct dispatch *dispatcher, const struct group *group,
+                              struct alert_slot *slot)
+{
+    struct departure *departure = map64_get(&dispatcher->departures.by_log, group->log_id);
+    if (!departure || !map64_remove(&departure->slots, slot->fp))
+        return;
+    alert_slot_release(slot);
+    if (departure->slots.count == 0 && !departure->flush) {
+        map64_remove(&dispatcher->departures.by_log, departure->log_id);
+        departure_free(dispatcher, departure);
     }
 }
 

@@ -1,7 +1,7 @@
 /* Implements escalation, fallback and rotations on top of the derived routes of route.h.
  *
- * An alert is a member of the groups of all its derived routes from the start. Those groups are
- * flushed like any other, which gives them muting, deduplication, failover, retries and
+ * An alert is in the groups of its derived routes from the start, except for those of members that
+ * are off duty. The groups are flushed like any other, which gives them muting, deduplication, failover, retries and
  * resolutions. This file adds two things:
  *
  * - Selection. A flush notifies only the alerts that are due. An alert is due for an escalation
@@ -217,21 +217,21 @@ void dispatch_derived_foresee_steps(const struct dispatch *dispatcher, const str
         alert->reopened_at = max_i64(alert->reopened_at, alert->slot->began_at);
 }
 
-/* Returns what a step has been sent, including the members of its rotation. */
-static struct notify_known read_known(struct dispatch *dispatcher, const struct group *step)
+struct notify_known dispatch_derived_read_known(struct dispatch *dispatcher,
+                                                const struct group *group)
 {
     const struct notify_receiver *receivers = dispatcher->config.receivers->v;
     struct notify_known known = { 0 };
     arena_reset(&dispatcher->scratch);
-    notifier_read_known(dispatcher->notifier, &dispatcher->scratch, step->identity->key,
-                        &receivers[step->route->receiver_index], &known);
-    for (uint32_t i = 0; i < step->route->derived_count; i++) {
+    notifier_read_known(dispatcher->notifier, &dispatcher->scratch, group->identity->key,
+                        &receivers[group->route->receiver_index], &known);
+    for (uint32_t i = 0; i < group->route->derived_count; i++) {
         const struct route *member =
-            route_tree_at(dispatcher->config.routes, step->route->derived_first + i);
-        if (member->kind != ROUTE_MEMBER || member->owner != step->route)
+            route_tree_at(dispatcher->config.routes, group->route->derived_first + i);
+        if (member->kind != ROUTE_MEMBER || member->owner != group->route)
             continue;
         buf_reset(&dispatcher->text);
-        route_group_key_write(&dispatcher->text, member, step->identity->labels);
+        route_group_key_write(&dispatcher->text, member, group->identity->labels);
         notifier_read_known(dispatcher->notifier, &dispatcher->scratch, buf_view(&dispatcher->text),
                             &receivers[member->receiver_index], &known);
     }
@@ -260,7 +260,7 @@ static void postpone_step(struct dispatch *dispatcher, const struct group *group
             event.step < state_of(dispatcher, group, slot).postponed_step)
             continue;
         if (!has_read)
-            known = read_known(dispatcher, group);
+            known = dispatch_derived_read_known(dispatcher, group);
         has_read = true;
 
         /* A reload or restart forgets the previous flush, but the log shows which steps were sent. */
@@ -274,15 +274,51 @@ static void postpone_step(struct dispatch *dispatcher, const struct group *group
 
 /* ---- Rotations ---- */
 
+static struct roster roster_of(const struct dispatch *dispatcher, const struct route *member)
+{
+    const struct override_list *overrides = silence_store_overrides(dispatcher->silences);
+    return (struct roster){ member->owner->receiver, member->owner->rotation, overrides->v,
+                            overrides->n };
+}
+
+/* Each alert asks for each member, so the result is kept for the rest of the step. */
+static const struct known_shift *current_shift(struct dispatch *dispatcher,
+                                               const struct route *member)
+{
+    constexpr size_t capacity = ARRAY_LEN(dispatcher->shifts);
+    for (size_t i = 0; i < min_size(dispatcher->shifts_count, capacity); i++)
+        if (dispatcher->shifts[i].rotation == member->owner->rotation)
+            return &dispatcher->shifts[i];
+
+    const struct roster roster = roster_of(dispatcher, member);
+    const struct shift shift = roster_shift_at(&roster, wire_time_to_ms(dispatcher->wall));
+    struct known_shift *known = &dispatcher->shifts[dispatcher->shifts_count++ % capacity];
+    *known = (struct known_shift){ .rotation = roster.rotation,
+                                   .member = shift.member,
+                                   .next_member = roster_shift_at(&roster, shift.until).member,
+                                   .until = shift.until };
+    return known;
+}
+
+bool dispatch_derived_is_dormant(struct dispatch *dispatcher, const struct route *route)
+{
+    const wall_ms next_flush = wire_time_to_ms(dispatcher->wall) + route->group_interval_ms;
+    for (const struct route *member = route->member; member; member = member->owner->member) {
+        const struct known_shift *shift = current_shift(dispatcher, member);
+        if (!str_eq(shift->member, member->receiver) &&
+            (shift->until > next_flush || !str_eq(shift->next_member, member->receiver)))
+            return true;
+    }
+    return false;
+}
+
 struct duty dispatch_derived_duty_at(const struct dispatch *dispatcher, const struct group *group,
                                      wall_ms at)
 {
     const struct route *route = group->route;
     if (route->kind != ROUTE_MEMBER)
         return (struct duty){};
-    const struct override_list *overrides = silence_store_overrides(dispatcher->silences);
-    const struct roster roster = { route->owner->receiver, route->owner->rotation, overrides->v,
-                                   overrides->n };
+    const struct roster roster = roster_of(dispatcher, route);
     const struct shift shift = roster_shift_at(&roster, at);
     if (str_eq(shift.member, route->receiver))
         return (struct duty){ .since = roster_on_duty_since(&roster, shift), .until = shift.until };

@@ -373,6 +373,7 @@ static void activate_config(struct dispatch *dispatcher, struct notify_out *out)
     free_config_state(dispatcher);
 
     dispatcher->config = dispatcher->next.config;
+    dispatcher->shifts_count = 0;
     dispatcher->router = dispatcher->next.router;
     dispatcher->next.router = NULL;
     silence_store_set_intervals(dispatcher->silences, dispatcher->config.intervals);
@@ -780,6 +781,7 @@ void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wa
     const bool is_brief = event && skips_slices(dispatcher, event);
     dispatcher->now = now;
     dispatcher->wall = wall;
+    dispatcher->shifts_count = 0;
     OBSERVE(dispatcher, step_begins, now, wall);
 
     if (event)

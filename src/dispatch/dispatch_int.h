@@ -78,6 +78,7 @@ struct group {
     /* For the group of a derived route; see derived.c. */
     wall_ms failing_since; /* Since when delivery to the primary is overdue, or 0. */
     bool is_off_duty;      /* Its receiver is a member that was off duty at the last flush. */
+    bool was_dormant;      /* See dispatch_derived_is_dormant(). That was so at the last flush. */
     mono_ms batch_until;   /* Alerts that reach their step before this time wait for it. */
 
     /* The primary's latest failure. A reload or restart forgets it until the next attempt. */
@@ -165,6 +166,13 @@ struct departures {
     struct map receivers;          /* By name. */
 };
 
+/* The members of a rotation that are on duty during the current step, and next. */
+struct known_shift {
+    const struct rotation *rotation;
+    struct str member, next_member;
+    wall_ms until;
+};
+
 /* The state of view.c. */
 struct dispatch_views {
     struct dispatch_view *latest; /* Retained, or NULL. */
@@ -213,6 +221,8 @@ struct dispatch {
     struct timer_heap timers;
     struct due_groups due;
     struct departures departures;
+    struct known_shift shifts[8];
+    size_t shifts_count;
 
     bool settled;
     bool has_peers;
@@ -365,6 +375,15 @@ struct duty {
 struct duty dispatch_derived_duty_at(const struct dispatch *dispatcher, const struct group *group,
                                      wall_ms at);
 
+/* Returns true if the route belongs to a member that is off duty until after the next flush. Alerts
+ * do not join its groups, and stay there only while they are open. */
+bool dispatch_derived_is_dormant(struct dispatch *dispatcher, const struct route *route);
+
+/* Returns what a group has been sent, including the members of its rotation. It is valid until
+ * dispatch.scratch is reset. */
+struct notify_known dispatch_derived_read_known(struct dispatch *dispatcher,
+                                                const struct group *group);
+
 /* Returns true if a derived group that is on duty notifies an alert at a time. */
 bool dispatch_derived_selects_at(const struct dispatch *dispatcher, const struct group *group,
                                  const struct alert_slot *slot, struct wire_time at);
@@ -398,6 +417,10 @@ void dispatch_departed_step(struct dispatch *dispatcher);
  * mem_alloc(), and returns their number. */
 size_t dispatch_departed_append(struct dispatch *dispatcher, uint64_t log_id,
                                 struct notify_alert **alerts, size_t n);
+
+/* Notes that an alert has joined a group, from which it may have departed before. */
+void dispatch_departed_return(struct dispatch *dispatcher, const struct group *group,
+                              struct alert_slot *slot);
 
 /* Releases the departed alerts of a finished flush that are no longer open. `group` is NULL if the
  * flush has no others. */

@@ -41,7 +41,8 @@ static wall_ms flush_from(const struct dispatch *dispatcher, const struct group 
                           wall_ms from)
 {
     const struct route *route = group->route;
-    const wall_ms next = wall_of(dispatcher, dispatch_next_flush(dispatcher, route, group->fp));
+    const mono_ms timer = dispatch_next_flush(dispatcher, route, group->fp);
+    const wall_ms next = mono_before(timer, MONO_NEVER) ? wall_of(dispatcher, timer) : NEVER;
     if (route->kind != ROUTE_CONFIGURED) {
         const struct group *leader = dispatch_group_find(dispatcher, route->configured, group->fp);
         if (leader)
@@ -158,7 +159,7 @@ static wall_ms follow_group(struct search *search, struct group *group, wall_ms 
     if (dispatcher->config.receivers->v[group->route->receiver_index].n == 0)
         return limit;
 
-    struct course course = { .group = group };
+    struct course course = { .group = group, .is_later = group->was_dormant };
     wall_ms flush_at = flush_from(dispatcher, group, /*from=*/0);
     for (size_t i = 0; i < FLUSHES_MAX && flush_at < limit && search->work <= WORK_MAX; i++) {
         course.at = max_i64(flush_at, wire_time_to_ms(search->now));
@@ -168,6 +169,30 @@ static wall_ms follow_group(struct search *search, struct group *group, wall_ms 
         course.is_later = true;
         flush_at = course.change == NEVER ? NEVER : flush_from(dispatcher, group, course.change);
         flush_at = min_i64(flush_at, course.own_at);
+    }
+    return limit;
+}
+
+/* Follows the groups that the members of a route would get when they come on duty. */
+static wall_ms follow_members(struct search *search, const struct group *leader, wall_ms limit)
+{
+    struct dispatch *dispatcher = search->dispatcher;
+    for (uint32_t i = 0; i < leader->route->derived_count; i++) {
+        const struct route *route =
+            route_tree_at(dispatcher->config.routes, leader->route->derived_first + i);
+        if (route->kind != ROUTE_MEMBER)
+            continue;
+        buf_reset(&dispatcher->text);
+        route_group_key_write(&dispatcher->text, route, leader->identity->labels);
+        struct group group = { .route = route,
+                               .fp = leader->fp,
+                               .identity = dispatch_group_identity_new(leader->identity->labels,
+                                                                       buf_view(&dispatcher->text)),
+                               .members = leader->members,
+                               .is_rerouted = leader->is_rerouted,
+                               .was_dormant = true };
+        limit = follow_group(search, &group, limit);
+        dispatch_group_identity_release(group.identity);
     }
     return limit;
 }
@@ -190,6 +215,10 @@ static wall_ms find_next(struct search *search, const struct dispatch_forecast *
                 next = follow_group(search, group, next);
         }
     }
+    const struct group *group;
+    for (size_t i = 0; (group = map64_next(&followed, &i)) != nullptr;)
+        if (group->route->kind == ROUTE_CONFIGURED)
+            next = follow_members(search, group, next);
     map64_deinit(&followed);
     map64_deinit(&search->wanted);
     return next;

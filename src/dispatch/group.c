@@ -321,6 +321,9 @@ static struct group *group_new(struct dispatch *dispatcher, const struct route *
     group->is_rerouted = dispatcher->phase == PHASE_LOADING;
     if (!restore_timer(dispatcher, group, first, &tick))
         tick = first_tick(dispatcher, route, first);
+    const struct group *leader =
+        route->member ? dispatch_group_find(dispatcher, route->configured, fp) : NULL;
+    group->is_rerouted |= leader && leader->is_rerouted;
     timer_arm(&dispatcher->timers, &group->timer, tick);
     journal_timer(dispatcher, group, /*removed=*/false);
     return group;
@@ -455,6 +458,57 @@ static void flush_like_new_group(struct dispatch *dispatcher, struct group *grou
     }
 }
 
+/* Adds an alert to the groups that it is missing from. A re-sent one is in all of them already. */
+static void join_groups(struct dispatch *dispatcher, struct alert_slot *slot,
+                        struct route_cache_entry *cached, enum alert_origin origin,
+                        bool ignores_age)
+{
+    struct group **groups = dispatch_route_cache_groups(cached);
+    for (size_t i = 0; i < cached->set->n_all && cached->groups != cached->set->n_all; i++) {
+        if (groups[i])
+            continue;
+
+        const struct route *route = route_tree_at(dispatcher->config.routes, cached->set->v[i]);
+        if (dispatch_derived_is_dormant(dispatcher, route))
+            continue;
+        arena_reset(&dispatcher->scratch);
+        struct labels labels = route_group_labels(&dispatcher->scratch, route,
+                                                  alert_labels(slot->value, &dispatcher->scratch));
+        fingerprint fp = labels_fingerprint(labels);
+
+        /* As in Alertmanager, a resolution that a sender repeats enters the group again. An old one
+         * from a peer or the disk does not, but it still ends the incident. */
+        if (origin != ALERT_FROM_SENDER &&
+            is_old_resolution(dispatcher, slot, dispatch_group_id(route->id, fp), ignores_age)) {
+            const struct alert_event flushed = { .kind = ALERT_FLUSHED, .route = route->state_id };
+            if (route->kind == ROUTE_CONFIGURED)
+                alert_store_apply(dispatcher->alerts, dispatcher->wall, slot, &flushed);
+            continue;
+        }
+
+        struct group *group = map64_get(&dispatcher->by_route[route->index], fp);
+        if (!group)
+            group = group_new(dispatcher, route, fp, labels, slot);
+        ASSERT(group->route == route && group->fp == fp); /* G1 */
+
+        group_members_add(&group->members, slot);
+        add_members_bytes(dispatcher, group, cached->bytes);
+        OBSERVE(dispatcher, member_added, group);
+        alert_slot_retain(slot);
+        groups[i] = group;
+        dispatch_departed_return(dispatcher, group, slot);
+
+        const struct event_group event_group = event_group_of(group);
+        if (route->kind == ROUTE_CONFIGURED)
+            events_alert_grouped(dispatcher->options.events, dispatcher->wall, &event_group,
+                                 slot->value, slot->ends_at);
+        else
+            dispatch_derived_alert_updated(dispatcher, group, slot, /*is_new=*/true);
+        cached->groups++;
+        dispatcher->version++;
+    }
+}
+
 void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
                           enum alert_origin origin, enum alert_change change)
 {
@@ -483,48 +537,7 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
     if (cached->charged != slot->charge.bytes)
         update_rendering_bytes(dispatcher, slot, cached);
 
-    /* Join the missing groups. A re-sent alert is in all of them already. */
-    for (size_t i = 0; i < cached->set->n_all && cached->groups != cached->set->n_all; i++) {
-        if (groups[i])
-            continue;
-
-        const struct route *route = route_tree_at(dispatcher->config.routes, cached->set->v[i]);
-        arena_reset(&dispatcher->scratch);
-        struct labels labels = route_group_labels(&dispatcher->scratch, route,
-                                                  alert_labels(slot->value, &dispatcher->scratch));
-        fingerprint fp = labels_fingerprint(labels);
-
-        /* As in Alertmanager, a resolution that a sender repeats enters the group again. An old one
-         * from a peer or the disk does not, but it still ends the incident. */
-        if (origin != ALERT_FROM_SENDER &&
-            is_old_resolution(dispatcher, slot, dispatch_group_id(route->id, fp), stays_member)) {
-            const struct alert_event flushed = { .kind = ALERT_FLUSHED, .route = route->state_id };
-            if (route->kind == ROUTE_CONFIGURED)
-                alert_store_apply(dispatcher->alerts, dispatcher->wall, slot, &flushed);
-            continue;
-        }
-
-        struct group *group = map64_get(&dispatcher->by_route[route->index], fp);
-        if (!group)
-            group = group_new(dispatcher, route, fp, labels, slot);
-        ASSERT(group->route == route && group->fp == fp); /* G1 */
-
-        group_members_add(&group->members, slot);
-        add_members_bytes(dispatcher, group, cached->bytes);
-        OBSERVE(dispatcher, member_added, group);
-        alert_slot_retain(slot);
-        groups[i] = group;
-
-        const struct event_group event_group = event_group_of(group);
-        if (route->kind == ROUTE_CONFIGURED)
-            events_alert_grouped(dispatcher->options.events, dispatcher->wall, &event_group,
-                                 slot->value, slot->ends_at);
-        else
-            dispatch_derived_alert_updated(dispatcher, group, slot, /*is_new=*/true);
-        cached->groups++;
-        dispatcher->version++;
-    }
-
+    join_groups(dispatcher, slot, cached, origin, stays_member);
     for (size_t i = 0; i < cached->set->n_all; i++)
         if (groups[i])
             flush_like_new_group(dispatcher, groups[i], slot, origin, change);
@@ -553,7 +566,7 @@ static bool is_member(const struct dispatch *dispatcher, const struct group *gro
     return false;
 }
 
-/* Removes a resolved alert from the group. */
+/* Removes an alert from the group. */
 static void remove_member(struct dispatch *dispatcher, struct group *group, struct alert_slot *slot)
 {
     struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, slot);
@@ -763,6 +776,25 @@ void dispatch_group_progress(void *arg, void *owner, enum notify_progress progre
     dispatch_derived_progress(arg, group, progress);
 }
 
+/* Adds the alerts of a flush to the groups of the members that have come on duty, or soon will. */
+static void wake_members(struct dispatch *dispatcher, const struct route *route,
+                         const struct notify_alert *alerts, size_t n)
+{
+    bool has_members = false;
+    for (uint32_t i = 0; i < route->derived_count && !has_members; i++)
+        has_members = route_tree_at(dispatcher->config.routes, route->derived_first + i)->member;
+
+    for (size_t i = 0; has_members && i < n; i++) {
+        if (alerts[i].state == ALERT_RESOLVED)
+            continue;
+        struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, alerts[i].slot);
+        const size_t groups_before = cached->groups;
+        join_groups(dispatcher, alerts[i].slot, cached, ALERT_FROM_DISK, /*ignores_age=*/false);
+        if (cached->groups > groups_before)
+            OBSERVE(dispatcher, incident_changed, alerts[i].slot, /*has_new_groups=*/true);
+    }
+}
+
 struct notify_flush_spec dispatch_group_spec(struct dispatch *dispatcher, struct group *group)
 {
     const struct route *route = group->route;
@@ -824,6 +856,7 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
     ASSERT(n == group->members.count);
     group->presence = presence_of(dispatcher, group, alerts, n);
 
+    wake_members(dispatcher, route, alerts, n);
     const bool is_derived = route->kind != ROUTE_CONFIGURED;
     if (is_derived)
         dispatch_derived_flush_started(dispatcher, group, alerts, n);
@@ -906,6 +939,25 @@ static void remove_resolved_members(struct dispatch *dispatcher, struct group *g
         group->presence = GROUP_NOWHERE;
 }
 
+/* Removes the alerts that are not open from the group of a member that is off duty. That waits for
+ * a second flush, because the log entry of a peer's last page may still be on its way. */
+static void remove_dormant_members(struct dispatch *dispatcher, struct group *group,
+                                   const struct notify_flush *flush)
+{
+    const bool was_dormant = group->was_dormant;
+    group->was_dormant = dispatch_derived_is_dormant(dispatcher, group->route);
+    if (!was_dormant || !group->was_dormant)
+        return;
+
+    const struct notify_known known = dispatch_derived_read_known(dispatcher, group);
+    size_t n;
+    const struct notify_alert *alerts = notify_flush_alerts(flush, &n);
+    for (size_t i = 0; i < n; i++)
+        if (!notify_known_has(&known, alerts[i].slot->value->nflog_hash) &&
+            is_member(dispatcher, group, alerts[i].slot))
+            remove_member(dispatcher, group, alerts[i].slot);
+}
+
 void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
                                struct notify_flush *flush)
 {
@@ -922,6 +974,7 @@ void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
     OBSERVE(dispatcher, flush_done, group, flush);
 
     remove_resolved_members(dispatcher, group, flush);
+    remove_dormant_members(dispatcher, group, flush);
     dispatch_departed_flush_done(dispatcher, group, flush);
 
     if (group->members.count == 0) {

@@ -243,6 +243,7 @@ static bool derive_members(struct compiler *compiler, struct route *owner)
         if (!member)
             return false;
 
+        member->member = member;
         member->owner = owner;
         if (!derive_fallbacks(compiler, member,
                               compiler->env->receivers[owner->receiver_index].fallback))

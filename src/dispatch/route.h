@@ -63,6 +63,7 @@ struct route {
     int64_t fallback_after_ms;   /* For ROUTE_FALLBACK. */
 
     const struct rotation *rotation; /* That of this route's receiver, or NULL. It is borrowed. */
+    const struct route *member;      /* The ROUTE_MEMBER that it is or derives from, or NULL. */
     const struct route *owner;       /* For ROUTE_MEMBER, the route that has the rotation. */
 
     /* For a step, its members and its fallbacks, the step's number from 1 and its `after`. */

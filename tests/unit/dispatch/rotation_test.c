@@ -166,6 +166,31 @@ static void reload_does_not_postpone_a_step_that_a_member_has_got(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "30m30s", .to = "tertiary", .firing = "a" });
 }
 
+/* The route's own group is counted too. */
+static void member_has_a_group_only_while_on_duty_or_open(void **state)
+{
+    (void)state;
+    CONFIGURE(.receiver = "oncall",
+              .receivers = "- {name: oncall, " HOURLY("[primary, secondary, tertiary]") "}\n");
+    FIRE("name=a");
+    run_until("50m");
+    assert_int_equal(groups_count(), 2);
+
+    silence_for("name=a", "80m");
+    run_until("2h20m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "2h10m30s", .to = "tertiary", .firing = "a" });
+    assert_int_equal(groups_count(), 3);
+
+    reload_same_config();
+    run_until("2h21m");
+    assert_int_equal(groups_count(), 2);
+    RESOLVE("name=a");
+    run_until("2h30m");
+    EXPECT_AMONG_NEW_NOTIFICATIONS({ .to = "primary", .resolved = "a" },
+                                   { .to = "tertiary", .resolved = "a" });
+    assert_int_equal(groups_count(), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -178,6 +203,7 @@ int main(void)
         TEST(member_is_paged_again_before_a_postponed_step),
         TEST(failure_of_the_member_starts_the_fallback_of_the_owner),
         TEST(rotation_can_be_a_fallback),
+        TEST(member_has_a_group_only_while_on_duty_or_open),
         TEST(reload_does_not_postpone_a_step_that_a_member_has_got),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
