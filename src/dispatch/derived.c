@@ -14,7 +14,8 @@
  * rules 12 and 13 of docs/developers/internals/alert-status.md.
  *
  * A member of a rotation is due whenever its owner is, and is flushed with it. Each flush decides
- * once whether the member is on duty. If it is not, the flush is muted as by a time interval.
+ * once whether the member is on duty. If it is not, the flush is muted as by a time interval, and so
+ * are those of the member's own steps. These have a timer of their own.
  *
  * A fallback group has failing_since, which is local to the replica and is persisted with the
  * group's timer. */
@@ -80,9 +81,9 @@ static wall_ms due_at(const struct dispatch *dispatcher, const struct group *gro
         (route->kind == ROUTE_FALLBACK && !group->failing_since))
         return 0;
 
-    const wall_ms step =
-        route->step ? step_due_at(route, route->step, state_of(dispatcher, group, slot)) : 0;
-    if (route->step && step == 0)
+    const struct alert_route state = state_of(dispatcher, group, slot);
+    const wall_ms step = route->step ? step_due_at(route, route->step, state) : 0;
+    if (route->step && (step == 0 || state.steps.began_at < group->duty_since))
         return 0;
     return route->kind == ROUTE_FALLBACK
                ? max_i64(step, group->failing_since + route->fallback_after_ms)
@@ -142,39 +143,65 @@ wall_ms dispatch_derived_due(const struct dispatch *dispatcher, const struct rou
 
 /* ---- Escalation timers ---- */
 
+/* Returns true if the steps of the configured route count from the flushes of the group. */
 static bool has_steps(const struct group *group)
 {
     return route_role(group->route)->kind == ROUTE_CONFIGURED && group->route->steps_count > 0;
 }
 
-/* Starts the timers of the alerts that the flush of the group has to notify, and schedules their
- * steps. */
+/* Starts or resumes the timer that an alert has on the route of `timed`, and schedules the steps
+ * that derive from `origin`. */
+static void start_timer(struct dispatch *dispatcher, const struct group *timed,
+                        const struct route *origin, struct alert_slot *slot)
+{
+    /* An acknowledgement can end while the flush retries. */
+    dispatch_derived_rewind_steps(dispatcher, timed, slot);
+    if ((state_of(dispatcher, timed, slot).postponed_step &&
+         is_acknowledged(dispatcher, slot, dispatcher->wall)) ||
+        !dispatch_group_report(dispatcher, timed, slot,
+                               (struct alert_event){ .kind = ALERT_STEPS_STARTED }))
+        return;
+
+    for (uint32_t k = 0; k < origin->derived_count; k++) {
+        const struct route *route =
+            route_tree_at(dispatcher->config.routes, origin->derived_first + k);
+        struct group *step = route->step ? dispatch_group_find(dispatcher, route, timed->fp) : NULL;
+        if (step)
+            dispatch_derived_alert_updated(dispatcher, step, slot, /*is_new=*/true);
+    }
+}
+
+/* Starts the timers of the alerts that the flush of the group has to notify. */
 static void start_timers(struct dispatch *dispatcher, const struct group *group)
 {
+    const struct route *route = group->route;
+    const struct group *own_step =
+        route->kind == ROUTE_MEMBER && route->derived_count > 0
+            ? dispatch_group_find(dispatcher,
+                                  route_tree_at(dispatcher->config.routes, route->derived_first),
+                                  group->fp)
+            : NULL;
+    if (!own_step && !has_steps(group))
+        return;
+
     size_t n;
     const struct notify_alert *alerts = notify_flush_alerts(group->flush, &n);
     for (size_t i = 0; i < n; i++) {
         struct alert_slot *slot = alerts[i].slot;
         if (alerts[i].muted || alert_slot_state(slot, dispatcher->wall) != ALERT_FIRING)
             continue;
-
-        /* An acknowledgement can end while the flush retries. */
-        dispatch_derived_rewind_steps(dispatcher, group, slot);
-        if ((state_of(dispatcher, group, slot).postponed_step &&
-             is_acknowledged(dispatcher, slot, dispatcher->wall)) ||
-            !dispatch_group_report(dispatcher, group, slot,
-                                   (struct alert_event){ .kind = ALERT_STEPS_STARTED }))
+        if (has_steps(group))
+            start_timer(dispatcher, group, route_role(route), slot);
+        if (!own_step || !dispatch_derived_selects_at(dispatcher, group, slot, dispatcher->wall))
             continue;
 
-        const struct route *role = route_role(group->route);
-        for (uint32_t k = 0; k < role->derived_count; k++) {
-            const struct route *route =
-                route_tree_at(dispatcher->config.routes, role->derived_first + k);
-            struct group *step =
-                route->step ? dispatch_group_find(dispatcher, route, group->fp) : NULL;
-            if (step)
-                dispatch_derived_alert_updated(dispatcher, step, slot, /*is_new=*/true);
-        }
+        /* The steps of a member start again with each page that disregards its earlier ones. */
+        if (state_of(dispatcher, own_step, slot).steps.began_at < alerts[i].reopened_at)
+            dispatch_group_report(dispatcher, own_step, slot,
+                                  (struct alert_event){ .kind = ALERT_STEP_POSTPONED,
+                                                        .time = alerts[i].reopened_at,
+                                                        .step = 1 });
+        start_timer(dispatcher, own_step, route, slot);
     }
 }
 
@@ -315,9 +342,9 @@ bool dispatch_derived_is_dormant(struct dispatch *dispatcher, const struct route
 struct duty dispatch_derived_duty_at(const struct dispatch *dispatcher, const struct group *group,
                                      wall_ms at)
 {
-    const struct route *route = group->route;
-    if (route->kind != ROUTE_MEMBER)
+    if (group->route->kind != ROUTE_MEMBER && !route_is_step_of_member(group->route))
         return (struct duty){};
+    const struct route *route = group->route->member;
     const struct roster roster = roster_of(dispatcher, route);
     const struct shift shift = roster_shift_at(&roster, at);
     if (str_eq(shift.member, route->receiver))
@@ -386,6 +413,7 @@ void dispatch_derived_flush_started(struct dispatch *dispatcher, struct group *g
 {
     const struct duty duty = dispatch_derived_duty_at(dispatcher, group, group->checked_at);
     group->is_off_duty = duty.is_off;
+    group->duty_since = route_is_step_of_member(group->route) ? duty.since : 0;
     for (size_t i = 0; i < n; i++)
         dispatch_derived_reopen(dispatcher, group, duty, &alerts[i]);
 
@@ -460,15 +488,13 @@ void dispatch_derived_progress(void *arg, void *owner, enum notify_progress prog
 
     switch (progress) {
     case NOTIFY_PROGRESS_FILTERED:
-        if (has_steps(group))
-            start_timers(dispatcher, group);
+        start_timers(dispatcher, group);
         break;
     case NOTIFY_PROGRESS_ADDITIONAL:
         break;
     case NOTIFY_PROGRESS_NEEDED:
         /* After a wait, a delivery may send an alert that did not fire when its flush began. */
-        if (has_steps(group))
-            start_timers(dispatcher, group);
+        start_timers(dispatcher, group);
         if (!group->needed_at)
             group->needed_at = now;
         break;
@@ -519,7 +545,7 @@ void dispatch_derived_flush_done(struct dispatch *dispatcher, struct group *grou
 {
     if (notify_flush_ok(flush) || group->is_off_duty)
         stop_failing(dispatcher, group);
-    if (group->route->kind == ROUTE_ESCALATION)
+    if (group->route->kind == ROUTE_ESCALATION && !group->is_off_duty)
         postpone_step(dispatcher, group, flush);
     if (group->route->kind == ROUTE_FALLBACK && has_muted_alert(dispatcher, group, flush))
         dispatch_group_flush_by(dispatcher, group, mono_add(dispatcher->now, RECHECK_MS));

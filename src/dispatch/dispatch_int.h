@@ -77,9 +77,11 @@ struct group {
 
     /* For the group of a derived route; see derived.c. */
     wall_ms failing_since; /* Since when delivery to the primary is overdue, or 0. */
-    bool is_off_duty;      /* Its receiver is a member that was off duty at the last flush. */
-    bool was_dormant;      /* See dispatch_derived_is_dormant(). That was so at the last flush. */
-    mono_ms batch_until;   /* Alerts that reach their step before this time wait for it. */
+    bool
+        is_off_duty; /* It is a member or one of its steps, which was off duty at the last flush. */
+    wall_ms duty_since;  /* Otherwise, since when that member was on duty then, or 0. */
+    bool was_dormant;    /* See dispatch_derived_is_dormant(). That was so at the last flush. */
+    mono_ms batch_until; /* Alerts that reach their step before this time wait for it. */
 
     /* The primary's latest failure. A reload or restart forgets it until the next attempt. */
     struct notification_failure primary_failure;
@@ -366,7 +368,7 @@ void dispatch_derived_flush_now(struct dispatch *dispatcher, const struct group 
 void dispatch_derived_flush_done(struct dispatch *dispatcher, struct group *group,
                                  const struct notify_flush *flush);
 
-/* Whether the receiver of a group is on duty. Only a member can be off. */
+/* Whether the receiver of a group is on duty. Only a member and its steps can be off. */
 struct duty {
     bool is_off;
     bool is_next;         /* It is off, and has the next shift. */

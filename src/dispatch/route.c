@@ -225,6 +225,48 @@ static bool derive_fallbacks(struct compiler *compiler, struct route *route,
     return false;
 }
 
+/* The ID is stored and replicated, so it needs a stable hash. It includes the receiver because
+ * sibling routes can have the same key. */
+static uint64_t state_id_of(const struct route *route)
+{
+    return (sender_key(route->key) ^ sender_key(route->receiver)) | 1;
+}
+
+/* Derives the steps of a configured route or a member, and fills in after_ms. A step's key names its
+ * receiver instead of its position, so that a reload that adds or delays a step repeats no
+ * notification. */
+static bool derive_steps(struct compiler *compiler, const struct route *route,
+                         const struct delayed_receiver *steps, size_t count, int64_t *after_ms)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct delayed_receiver *config = &steps[i];
+
+        /* If several steps have the same receiver, the keys of the later ones also get a number. */
+        size_t occurrence = 1;
+        for (size_t k = 0; k < i; k++)
+            if (str_eq(steps[k].receiver, config->receiver))
+                occurrence++;
+
+        const struct label distinction[] = { { STR("to"), config->receiver },
+                                             { STR("use"), arena_printf(&compiler->tree->arena,
+                                                                        "%zu", occurrence) } };
+        struct route *step = derive(compiler, route, ROUTE_ESCALATION, config->receiver,
+                                    (struct labels){ distinction, occurrence > 1 ? 2 : 1 });
+        if (!step)
+            return false;
+
+        step->step = u32_from_size(i + 1);
+        step->step_after_ms = after_ms[i] = config->after_ms;
+        step->steps_after_ms = after_ms;
+        step->steps_count = count;
+        step->state_id = state_id_of(route);
+        step->escalated_from = route->receiver;
+        if (!derive_fallbacks(compiler, step, /*last=*/NULL))
+            return false;
+    }
+    return true;
+}
+
 /* Derives a route for each member of the owner's rotation. A member counts as an integration of the
  * owner, so the owner's fallback follows its own. */
 static bool derive_members(struct compiler *compiler, struct route *owner)
@@ -248,6 +290,15 @@ static bool derive_members(struct compiler *compiler, struct route *owner)
         if (!derive_fallbacks(compiler, member,
                               compiler->env->receivers[owner->receiver_index].fallback))
             return false;
+
+        const struct notify_receiver *receiver = &compiler->env->receivers[member->receiver_index];
+        const size_t first_step = route_tree_count_all(compiler->tree);
+        if (!derive_steps(
+                compiler, member, receiver->steps, receiver->steps_count,
+                arena_alloc_array(&compiler->tree->arena, receiver->steps_count, sizeof(int64_t))))
+            return false;
+        member->derived_first = u32_from_size(first_step);
+        member->derived_count = u32_from_size(route_tree_count_all(compiler->tree) - first_step);
     }
 
     owner->derived_first = u32_from_size(first);
@@ -255,18 +306,14 @@ static bool derive_members(struct compiler *compiler, struct route *owner)
     return true;
 }
 
-/* Derives the routes of the route, whose configuration is `own`. A step's key names its
- * receiver instead of its position, so that a reload that adds or delays a step repeats no
- * notification. */
+/* Derives the routes of the route, whose configuration is `own`. */
 static bool derive_routes(struct compiler *compiler, struct route *route,
                           const struct route_config *own, const struct route_config *inherited)
 {
     if (!compiler->env->receivers)
         return true;
 
-    /* The ID is stored and replicated, so it needs a stable hash. It includes the receiver because
-     * sibling routes can have the same key. */
-    route->state_id = (sender_key(route->key) ^ sender_key(route->receiver)) | 1;
+    route->state_id = state_id_of(route);
 
     const size_t integrations_count =
         compiler->env->receivers[route->receiver_index].n + (route->rotation ? 1 : 0);
@@ -280,29 +327,8 @@ static bool derive_routes(struct compiler *compiler, struct route *route,
     if (!derive_fallbacks(compiler, route, /*last=*/NULL))
         return false;
 
-    for (size_t i = 0; i < route->steps_count; i++) {
-        const struct delayed_receiver *config = &steps->escalation[i];
-
-        /* If several steps have the same receiver, the keys of the later ones also get a number. */
-        size_t occurrence = 1;
-        for (size_t k = 0; k < i; k++)
-            if (str_eq(steps->escalation[k].receiver, config->receiver))
-                occurrence++;
-
-        const struct label distinction[] = { { STR("to"), config->receiver },
-                                             { STR("use"), arena_printf(&compiler->tree->arena,
-                                                                        "%zu", occurrence) } };
-        struct route *step = derive(compiler, route, ROUTE_ESCALATION, config->receiver,
-                                    (struct labels){ distinction, occurrence > 1 ? 2 : 1 });
-        if (!step)
-            return false;
-
-        step->step = u32_from_size(i + 1);
-        step->step_after_ms = after_ms[i] = config->after_ms;
-        step->escalated_from = route->receiver;
-        if (!derive_fallbacks(compiler, step, /*last=*/NULL))
-            return false;
-    }
+    if (!derive_steps(compiler, route, steps->escalation, steps->escalation_count, after_ms))
+        return false;
 
     route->derived_first = u32_from_size(compiler->tree->n + first);
     route->derived_count = u32_from_size(compiler->tree->derived_count - first);

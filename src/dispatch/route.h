@@ -23,7 +23,7 @@ struct route_config;
 #define ROUTES_MAX 1000000
 
 /* The tree also has a derived route for each escalation step of a configured route, and for the
- * fallback and each member of the rotation of every route's receiver. A derived route has the
+ * fallback and each member of the rotation of every route's receiver, and for a member's own steps. A derived route has the
  * settings of the configured one, with another receiver, key and ID. Its groups therefore have
  * their own timers and log entries. Derived routes are numbered after the configured ones and are
  * not children of any route. */
@@ -55,7 +55,7 @@ struct route {
     const struct route *configured; /* For a derived route, the one that it comes from. */
 
     /* The indexes of all derived routes of a configured route. For a step or a fallback, those that
-     * the rotation of its receiver adds. */
+     * the rotation of its receiver adds. For a member, those of its own steps. */
     uint32_t derived_first, derived_count;
     const struct route
         *fallback;               /* The route for the fallback of this route's receiver, or NULL. */
@@ -71,11 +71,13 @@ struct route {
     int64_t step_after_ms;
     struct str escalated_from; /* The receiver of the configured route. */
 
-    /* The `after` of each step of the configured route. */
+    /* The `after` of each step of the configured route, or for a member's step of that member. */
     const int64_t *steps_after_ms;
     size_t steps_count;
 
-    uint64_t state_id; /* Names the configured route in struct alert_route. It is never 0. */
+    /* Names the configured route in struct alert_route, or for a member's step that member. It is
+     * never 0. */
+    uint64_t state_id;
 };
 struct route_tree;
 
@@ -83,6 +85,11 @@ struct route_tree;
 static inline const struct route *route_role(const struct route *route)
 {
     return route->kind == ROUTE_MEMBER ? route->owner : route;
+}
+
+static inline bool route_is_step_of_member(const struct route *route)
+{
+    return route->kind == ROUTE_ESCALATION && route->member;
 }
 
 /* The receivers and time intervals that routes refer to by name. */

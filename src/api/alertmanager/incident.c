@@ -275,7 +275,7 @@ static void add_group_lookups(struct incident *incident, const struct dispatch_g
     for (size_t i = 0; i < group->route->derived_count; i++) {
         const struct route *derived =
             route_tree_at(incident->listing.view->routes, group->route->derived_first + i);
-        if (derived->kind == ROUTE_ESCALATION)
+        if (derived->kind == ROUTE_ESCALATION && !route_is_step_of_member(derived))
             add_timer_lookups(incident, derived, group);
     }
 }

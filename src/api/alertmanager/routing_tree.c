@@ -96,7 +96,7 @@ static void write_escalation(struct listing *listing, const struct route *route)
     jw_key_array(w, STR("escalation"));
     for (size_t i = 0; i < route->derived_count; i++) {
         const struct route *step = route_tree_at(listing->view->routes, route->derived_first + i);
-        if (step->kind != ROUTE_ESCALATION)
+        if (step->kind != ROUTE_ESCALATION || route_is_step_of_member(step))
             continue;
         jw_object(w);
         write_seconds(w, STR("afterSeconds"), step->step_after_ms);

@@ -247,13 +247,11 @@ static bool is_on_duty(const struct why *why, const struct route *member)
     return str_eq(shift_of(why, member->owner).member, member->receiver);
 }
 
-/* Returns true unless the route leads to a member that is off duty, or to a fallback of one. */
+/* Returns true unless the route leads to a member that is off duty, or to its steps or fallbacks. */
 static bool is_reachable(const struct why *why, const struct route *route)
 {
-    while (route->kind == ROUTE_FALLBACK)
-        route = route->primary;
-    return route->kind != ROUTE_MEMBER ||
-           (is_on_duty(why, route) && is_reachable(why, route->owner));
+    const struct route *member = route->member;
+    return !member || (is_on_duty(why, member) && is_reachable(why, member->owner));
 }
 
 /* ---- Selecting alerts and their routes ---- */

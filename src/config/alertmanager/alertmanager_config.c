@@ -24,7 +24,9 @@ static const struct bind receiver_fields[] = {
     BIND_STR_MAP(struct config_receiver, labels_map, "labels",
                  "Labels of the receiver. The label `name` is always added."),
     BIND_LIST(struct config_receiver, escalation, "escalation",
-              "Steps of the routes that notify this receiver.", &escalation_step_bind),
+              "Steps of the routes that notify this receiver, and its own steps as a member of a "
+              "rotation.",
+              &escalation_step_bind),
     BIND_POINTER(struct config_receiver, fallback, "fallback",
                  "Another receiver to notify while delivery to this one fails.", &fallback_bind),
     BIND_POINTER(struct config_receiver, rotation, "rotation",
@@ -227,16 +229,30 @@ static void check_rotation(const struct config *config, const struct config_rece
     config_check_rotation_members(config, receiver, rotation->line, cursor);
 }
 
+/* Returns true if the receiver or one of its fallbacks has a rotation. */
+static bool leads_to_rotation(const struct config *config, struct str name)
+{
+    const struct config_receiver *next = config_receiver_find(config, name);
+    for (size_t length = 0; next && !next->rotation && length <= FALLBACK_CHAIN_MAX; length++)
+        next = next->fallback ? config_receiver_find(config, next->fallback->receiver) : NULL;
+    return next && next->rotation;
+}
+
 void config_check_rotation_members(const struct config *config,
                                    const struct config_receiver *receiver, uint32_t line,
                                    struct config_cursor *cursor)
 {
     for (size_t i = 0; receiver->rotation && i < receiver->rotation->members.n; i++) {
         const struct str member = receiver->rotation->members.v[i];
-        const struct config_receiver *next = config_receiver_find(config, member);
-        for (size_t length = 0; next && !next->rotation && length <= FALLBACK_CHAIN_MAX; length++)
-            next = next->fallback ? config_receiver_find(config, next->fallback->receiver) : NULL;
-        if (next && next->rotation)
+        const struct config_receiver *found = config_receiver_find(config, member);
+        for (size_t k = 0; found && k < found->escalation_count; k++)
+            if (leads_to_rotation(config, found->escalation[k].receiver))
+                config_cursor_fail(cursor, line,
+                                   "receiver %s cannot be a member of a rotation, because its step "
+                                   "to %s leads to a rotation",
+                                   bind_quote(member).text,
+                                   bind_quote(found->escalation[k].receiver).text);
+        if (leads_to_rotation(config, member))
             config_cursor_fail(cursor, line,
                                "receiver %s cannot be a member of a rotation, because it or one of "
                                "its fallbacks has a rotation",
@@ -413,8 +429,14 @@ void config_mark_receiver_used(struct config *config, struct str name)
         if (!receiver->used)
             use_integrations(config, receiver);
         receiver->used = true;
-        for (size_t i = 0; receiver->rotation && i < receiver->rotation->members.n; i++)
+        for (size_t i = 0; receiver->rotation && i < receiver->rotation->members.n; i++) {
+            struct config_receiver *member = map_get(receivers, receiver->rotation->members.v[i]);
             config_mark_receiver_used(config, receiver->rotation->members.v[i]);
+            for (size_t k = 0; member && k < member->escalation_count; k++) {
+                member->has_route = true;
+                config_mark_receiver_used(config, member->escalation[k].receiver);
+            }
+        }
         receiver = receiver->fallback ? map_get(receivers, receiver->fallback->receiver) : NULL;
     }
 }

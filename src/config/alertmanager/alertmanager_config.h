@@ -33,7 +33,7 @@ struct config_receiver {
     struct delayed_receiver *escalation; /* See escalation.h. */
     size_t escalation_count;
     bool has_extension_steps; /* `escalation` comes from the extensions file. */
-    bool has_route;           /* It has steps, and a route notifies it. */
+    bool has_route;           /* It has steps, and a route or a rotation notifies it. */
     bool has_replaced_steps;  /* Such a route runs other steps, or inherits an empty list. */
     enum mute_action mute_action;
     enum message_style message_style; /* If unset, the global one applies. */

@@ -58,8 +58,10 @@ struct notify_receiver {
     const struct notify_integration *v; /* Ordered by enum receiver_kind, then by idx. */
     size_t n;
     const struct delayed_receiver *fallback; /* NULL if there is none. */
-    const struct rotation *rotation;         /* NULL if there is none. */
-    const struct announce_config *announce;  /* NULL if there is none. */
+    const struct delayed_receiver *steps;    /* They run while it is on duty as a member. */
+    size_t steps_count;
+    const struct rotation *rotation;        /* NULL if there is none. */
+    const struct announce_config *announce; /* NULL if there is none. */
     struct labels labels;
     bool is_actionable;     /* Its message_style is actionable. */
     bool allows_substitute; /* Its substitute_message is not false. */

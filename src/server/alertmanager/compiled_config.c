@@ -99,6 +99,8 @@ static void build_receiver(struct compiled_config *compiled, const struct config
         .v = integrations,
         .n = n,
         .fallback = from->fallback,
+        .steps = from->escalation,
+        .steps_count = from->escalation_count,
         .rotation = from->rotation,
         .announce = from->announce,
         .labels = from->labels,

@@ -191,6 +191,84 @@ static void member_has_a_group_only_while_on_duty_or_open(void **state)
     assert_int_equal(groups_count(), 0);
 }
 
+/* "tertiary" stands for the phone of "ann", who has the first and the third hour. */
+#define ANN_AND_SECONDARY                                                                          \
+    "- {name: ann, webhook_configs: [{url: 'http://x/'}],\n"                                       \
+    "   escalation: [{after: 3m, receiver: tertiary}, {after: 6m, receiver: tertiary}]}\n"         \
+    "- {name: oncall, " HOURLY("[ann, secondary]") "}\n"
+
+static void member_has_steps_beside_those_of_the_route(void **state)
+{
+    (void)state;
+    CONFIGURE(.receiver = "oncall", .escalation = "[{after: 15m, receiver: primary}]",
+              .receivers = ANN_AND_SECONDARY);
+    FIRE("name=a");
+    run_until("4m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "30s", .to = "ann", .firing = "a" },
+                             { .at = "3m30s", .to = "tertiary", .firing = "a" });
+
+    restart_from_journal();
+    run_until("50m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "6m30s", .to = "tertiary", .firing = "a" },
+                             { .at = "15m30s", .to = "primary", .firing = "a" });
+}
+
+static void steps_of_a_member_end_and_start_again_with_its_duty(void **state)
+{
+    (void)state;
+    CONFIGURE(.receiver = "oncall", .receivers = ANN_AND_SECONDARY);
+    run_until("55m");
+    FIRE("name=a");
+    run_until("1h59m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "55m30s", .to = "ann", .firing = "a" },
+                             { .at = "58m30s", .to = "tertiary", .firing = "a" },
+                             { .at = "1h", .to = "secondary", .firing = "a" });
+
+    run_until("2h30m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "2h", .to = "ann", .firing = "a" },
+                             { .at = "2h3m", .to = "tertiary", .firing = "a" },
+                             { .at = "2h6m", .to = "tertiary", .firing = "a" });
+}
+
+static void steps_of_a_member_follow_acknowledgements(void **state)
+{
+    (void)state;
+    CONFIGURE(.receiver = "oncall", .receivers = ANN_AND_SECONDARY);
+    FIRE("name=a");
+    run_until("1m");
+    acknowledge_for("name=a", "12m");
+    run_until("25m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "15m30s", .to = "ann", .firing = "a" },
+                             { .at = "18m30s", .to = "tertiary", .firing = "a" },
+                             { .at = "21m30s", .to = "tertiary", .firing = "a" });
+
+    acknowledge_for("name=a", "8m");
+    run_until("50m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "35m30s", .to = "ann", .firing = "a" },
+                             { .at = "38m30s", .to = "tertiary", .firing = "a" },
+                             { .at = "41m30s", .to = "tertiary", .firing = "a" });
+}
+
+static void steps_of_a_member_count_from_its_own_page(void **state)
+{
+    (void)state;
+    CONFIGURE(.escalation = "[{after: 12m, receiver: oncall}]", .receivers = ANN_AND_SECONDARY);
+    FIRE("name=a");
+    run_until("1m");
+    run_until("50m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "12m30s", .to = "ann", .firing = "a" },
+                             { .at = "15m30s", .to = "tertiary", .firing = "a" },
+                             { .at = "18m30s", .to = "tertiary", .firing = "a" });
+
+    reset_fixture();
+    CONFIGURE(.primary.fallback = "{receiver: oncall, after: 2m}", .receivers = ANN_AND_SECONDARY);
+    primary_receiver.outcome = SEND_RETRY;
+    FIRE("name=a");
+    run_until("6m");
+    EXPECT_AMONG_NEW_NOTIFICATIONS({ .at = "2m30s", .to = "ann", .firing = "a" },
+                                   { .at = "5m30s", .to = "tertiary", .firing = "a" });
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -203,6 +281,10 @@ int main(void)
         TEST(member_is_paged_again_before_a_postponed_step),
         TEST(failure_of_the_member_starts_the_fallback_of_the_owner),
         TEST(rotation_can_be_a_fallback),
+        TEST(member_has_steps_beside_those_of_the_route),
+        TEST(steps_of_a_member_end_and_start_again_with_its_duty),
+        TEST(steps_of_a_member_follow_acknowledgements),
+        TEST(steps_of_a_member_count_from_its_own_page),
         TEST(member_has_a_group_only_while_on_duty_or_open),
         TEST(reload_does_not_postpone_a_step_that_a_member_has_got),
     };
