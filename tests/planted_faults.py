@@ -227,7 +227,7 @@ FAULTS = [
     (
         "escalation: an acknowledgement does not stop the steps",
         "dispatch/derived.c",
-        "!(is_stopped_by_ack && is_acknowledged(dispatcher, slot))",
+        "!(is_stopped_by_ack && is_acknowledged(dispatcher, slot, at))",
         "true",
     ),
     (
@@ -284,9 +284,30 @@ FAULTS = [
     (
         "rotation: the incoming member is not flushed at the hand-over",
         "dispatch/derived.c",
-        "flush_at(dispatcher, group, shift.until);",
+        "flush_at(dispatcher, group, duty.until);",
         ";",
         [PATH_SIMULATOR, "unit/unit_dispatch rotation_test"],
+    ),
+    (
+        "holds: an alert is held although its rule would not return it",
+        "rules/missing_data.c",
+        "map64_get(&answer->keys, alert->key) != nullptr",
+        "true",
+        ["unit/unit_rules random_holds_test"],
+    ),
+    (
+        "departed alerts: the log is not searched",
+        "dispatch/dispatch.c",
+        "dispatcher->departures.is_searching = true;",
+        "",
+        ["unit/unit_dispatch departed_test"],
+    ),
+    (
+        "acknowledgements: the end of one pages nobody",
+        "notify/pipeline/dedup.c",
+        "flush->origin.step ? 0 : ack_index_ended_at(acks, slot, call->wall)",
+        "0",
+        ["unit/unit_dispatch derived_test"],
     ),
 ]
 

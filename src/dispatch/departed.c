@@ -1,5 +1,5 @@
-/* Resolves the alerts that are open at an integration to which no route sends them any more (rule 10
- * of docs/developers/internals/alert-status.md).
+/* Resolves the alerts that are open at an integration to which no route sends them any more (rule
+ * 10 of docs/developers/internals/alert-status.md).
  *
  * The notification log is the only record of them, so it is searched after each configuration has
  * been loaded. They then take part in the flushes for their log entries as muted alerts. If a group

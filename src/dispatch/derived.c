@@ -1,8 +1,8 @@
 /* Implements escalation, fallback and rotations on top of the derived routes of route.h.
  *
  * An alert is in the groups of its derived routes from the start, except for those of members that
- * are off duty. The groups are flushed like any other, which gives them muting, deduplication, failover, retries and
- * resolutions. This file adds two things:
+ * are off duty. The groups are flushed like any other, which gives them muting, deduplication,
+ * failover, retries and resolutions. This file adds two things:
  *
  * - Selection. A flush notifies only the alerts that are due. An alert is due for an escalation
  *   step once the step's `after` has passed on its escalation timer, unless it is acknowledged. It
@@ -14,8 +14,8 @@
  * rules 12 and 13 of docs/developers/internals/alert-status.md.
  *
  * A member of a rotation is due whenever its owner is, and is flushed with it. Each flush decides
- * once whether the member is on duty. If it is not, the flush is muted as by a time interval, and so
- * are those of the member's own steps. These have a timer of their own.
+ * once whether the member is on duty. If it is not, the flush is muted as by a time interval, and
+ * so are those of the member's own steps. These have a timer of their own.
  *
  * A fallback group has failing_since, which is local to the replica and is persisted with the
  * group's timer. */
@@ -290,7 +290,8 @@ static void postpone_step(struct dispatch *dispatcher, const struct group *group
             known = dispatch_derived_read_known(dispatcher, group);
         has_read = true;
 
-        /* A reload or restart forgets the previous flush, but the log shows which steps were sent. */
+        /* A reload or restart forgets the previous flush, but the log shows which steps were
+         * sent. */
         const bool was_sent = (!group->checked_before && event.time <= known.notified_at) ||
                               (notify_known_has(&known, slot->value->nflog_hash) &&
                                known.notified_at >= alerts[i].reopened_at);

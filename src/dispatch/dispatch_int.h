@@ -357,7 +357,8 @@ void dispatch_derived_flush_started(struct dispatch *dispatcher, struct group *g
 void dispatch_derived_complete_spec(const struct dispatch *dispatcher, const struct group *group,
                                     struct notify_flush_spec *spec);
 
-/* Makes the steps of a firing alert start again, if its acknowledgement has ended after the last. */
+/* Makes the steps of a firing alert start again, if its acknowledgement has ended after the
+ * last. */
 void dispatch_derived_rewind_steps(struct dispatch *dispatcher, const struct group *group,
                                    struct alert_slot *slot);
 

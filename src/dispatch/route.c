@@ -232,8 +232,8 @@ static uint64_t state_id_of(const struct route *route)
     return (sender_key(route->key) ^ sender_key(route->receiver)) | 1;
 }
 
-/* Derives the steps of a configured route or a member, and fills in after_ms. A step's key names its
- * receiver instead of its position, so that a reload that adds or delays a step repeats no
+/* Derives the steps of a configured route or a member, and fills in after_ms. A step's key names
+ * its receiver instead of its position, so that a reload that adds or delays a step repeats no
  * notification. */
 static bool derive_steps(struct compiler *compiler, const struct route *route,
                          const struct delayed_receiver *steps, size_t count, int64_t *after_ms)

@@ -23,10 +23,10 @@ struct route_config;
 #define ROUTES_MAX 1000000
 
 /* The tree also has a derived route for each escalation step of a configured route, and for the
- * fallback and each member of the rotation of every route's receiver, and for a member's own steps. A derived route has the
- * settings of the configured one, with another receiver, key and ID. Its groups therefore have
- * their own timers and log entries. Derived routes are numbered after the configured ones and are
- * not children of any route. */
+ * fallback and each member of the rotation of every route's receiver, and for a member's own steps.
+ * A derived route has the settings of the configured one, with another receiver, key and ID. Its
+ * groups therefore have their own timers and log entries. Derived routes are numbered after the
+ * configured ones and are not children of any route. */
 enum route_kind { ROUTE_CONFIGURED, ROUTE_ESCALATION, ROUTE_FALLBACK, ROUTE_MEMBER };
 
 struct route {

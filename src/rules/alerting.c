@@ -11,9 +11,9 @@
  *
  * FIRING and KEPT also return to PENDING if a reload makes `for` longer than the alert's age.
  * An absent alert that is held for missing data (missing_data.c) stays PENDING, or is HELD instead
- * of RESOLVED. Readers see KEPT and HELD as firing, and both return to FIRING if the alert is found.
- * An alert that fired before a restart is held or resolved like a firing one while it is PENDING.
- * next_phase() decides the transitions and enter_phase() applies them.
+ * of RESOLVED. Readers see KEPT and HELD as firing, and both return to FIRING if the alert is
+ * found. An alert that fired before a restart is held or resolved like a firing one while it is
+ * PENDING. next_phase() decides the transitions and enter_phase() applies them.
  *
  * - A1: Firing and resolved alerts are sent to the sink repeatedly. Pending alerts are not sent.
  *   Without the repeats, a firing alert would expire in Alertmanager. A resolved alert is kept for

@@ -1,5 +1,6 @@
 /* Decides which of the alerts that have left the result of a rule are held. They are those that the
- * rule would still return if no scrape had failed. See docs/developers/internals/missing-data.md. */
+ * rule would still return if no scrape had failed. See
+ * docs/developers/internals/missing-data.md. */
 #include "rules/rules_int.h"
 
 #include "base/minmax.h"

@@ -247,7 +247,8 @@ static bool is_on_duty(const struct why *why, const struct route *member)
     return str_eq(shift_of(why, member->owner).member, member->receiver);
 }
 
-/* Returns true unless the route leads to a member that is off duty, or to its steps or fallbacks. */
+/* Returns true unless the route leads to a member that is off duty, or to its steps or
+ * fallbacks. */
 static bool is_reachable(const struct why *why, const struct route *route)
 {
     const struct route *member = route->member;

@@ -2,8 +2,8 @@
  *
  * A stage processes flush->alerts from flush->cursor, and can stop when the budget is exhausted.
  *
- * Invariant T1: The stages only set `muted`, and no delivery begins before they have passed. A muted
- * alert that was logged as notified would not be sent when its silence ends. */
+ * Invariant T1: The stages only set `muted`, and no delivery begins before they have passed. A
+ * muted alert that was logged as notified would not be sent when its silence ends. */
 #include "notify/pipeline/notifier_int.h"
 
 #include "base/minmax.h"

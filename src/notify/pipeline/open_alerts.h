@@ -58,9 +58,9 @@ struct message_alerts {
 void open_alerts_carry_over(struct arena *arena, const struct nflog_entry *previous,
                             struct message_alerts sent, struct nflog_entry *next);
 
-/* A group that never ends would collect open alerts that have left it. If the first function returns
- * true for the entry `next`, the second forgets those that are neither present nor sent. A few
- * stay, because they may only be missing on this replica. */
+/* A group that never ends would collect open alerts that have left it. If the first function
+ * returns true for the entry `next`, the second forgets those that are neither present nor sent. A
+ * few stay, because they may only be missing on this replica. */
 bool open_alerts_are_many(const struct nflog_entry *next);
 void open_alerts_drop_absent(struct arena *arena, struct nflog_entry *next,
                              struct nflog_hashes present, struct nflog_hashes sent);
