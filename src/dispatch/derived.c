@@ -231,12 +231,15 @@ void dispatch_derived_foresee_steps(const struct dispatch *dispatcher, const str
     if (!has_steps(group) || is_acknowledged(dispatcher, alert->slot, at))
         return;
 
-    /* A step that falls due before then is sent earlier than this flush, unless it is postponed. */
     const struct alert_route state = state_of(dispatcher, group, alert->slot);
     bool resumes = state.postponed_step && !alert_period_is_open(state.steps);
     for (uint32_t step = 1; !resumes && step <= route->steps_count; step++) {
         const wall_ms due = step_due_at(route, step, state);
-        resumes = due > wire_time_to_ms(dispatcher->wall) && due <= wire_time_to_ms(at);
+        const struct wire_time due_time = wire_time_from_ms(due);
+        resumes = due > wire_time_to_ms(dispatcher->wall) && due <= wire_time_to_ms(at) &&
+                  (!route_is_open_at(route, due_time) ||
+                   silencer_query_cached(dispatcher->silencer, due_time, alert->slot, /*ids=*/NULL,
+                                         /*ids_max=*/0) > 0);
     }
     if (resumes)
         alert->reopened_at = wire_time_to_ms(at);
