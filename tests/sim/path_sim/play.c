@@ -394,9 +394,10 @@ static void receive(struct node *node, const struct notify_attempt *attempt)
     }
 
     static const char *const sets[] = { "none", "A", "B", "A and B" };
-    TRACE(sim, node, "NOTIFIES the %s of %.*s: firing %s, resolved %s%s",
+    TRACE(sim, node, "NOTIFIES the %s of %.*s: firing %s, resolved %s, as of %lld s%s",
           message.to == PAGER ? "pager" : "chat", STR_ARG(attempt->receiver->name),
-          sets[message.firing], sets[message.resolved], fails ? ": it fails" : "");
+          sets[message.firing], sets[message.resolved],
+          (long long)(attempt->notification->now.s - EPOCH_MS / 1000), fails ? ": it fails" : "");
     ASSERT(story->messages_count < MESSAGES_MAX);
     story->messages[story->messages_count++] = message;
     sim_schedule(sim, 20,
