@@ -101,6 +101,12 @@ static struct flush_time look_back(const struct receiver *receiver)
         time.must_ack &= moment->must_ack;
         time.must_mute &= muting_at(receiver, second).must;
     }
+
+    /* Time intervals apply at the scheduled time. An early flush may have waited for a failing one. */
+    const int scheduled_from = from - INTERVAL_S - peer_wait_s(story);
+    if (may_be_retry && story_has(story, from / MINUTE_S, IN_INTERVAL) &&
+        !story_has(story, scheduled_from / MINUTE_S, IN_INTERVAL))
+        time.must_mute &= muting_at(receiver, scheduled_from < 0 ? 0 : scheduled_from).must;
     return time;
 }
 
