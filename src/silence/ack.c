@@ -88,8 +88,10 @@ struct silence_spec ack_encode(struct arena *arena, const struct ack_spec *spec)
 
 bool ack_is_marker_set(const struct matchers *set)
 {
-    return set->n == 2 && matcher_eq(&set->v[0], &markers[0]) &&
-           matcher_eq(&set->v[1], &markers[1]);
+    if (set->n != 2)
+        return false;
+    const size_t first = matcher_eq(&set->v[0], &markers[0]) ? 0 : 1;
+    return matcher_eq(&set->v[first], &markers[0]) && matcher_eq(&set->v[1 - first], &markers[1]);
 }
 
 static bool parse_item(struct str list, size_t i, uint64_t *value)

@@ -56,7 +56,7 @@ struct silence_spec ack_encode(struct arena *arena, const struct ack_spec *spec)
  * false if it is an ordinary silence or if its annotations are malformed. */
 MUST_CHECK bool ack_decode(const struct silence *silence, struct ack *ack);
 
-/* Returns true if the set is the pair of matchers that ack_encode() writes. */
+/* Returns true if the set is the pair of matchers that ack_encode() writes, in any order. */
 bool ack_is_marker_set(const struct matchers *set);
 
 /* Returns the text that names the alerts which a submitted silence would acknowledge, for the audit

@@ -36,6 +36,11 @@ static struct str find_value(const struct matchers *set, const struct matcher *w
     return STR_EMPTY;
 }
 
+bool override_is_selected_by(const struct matchers *filters)
+{
+    return find_value(filters, &pattern[MARKER_TRUE]).n > 0;
+}
+
 bool override_decode_matchers(const struct matchers *set, struct rotation_override *override)
 {
     if (set->n != MATCHERS)

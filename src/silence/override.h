@@ -30,6 +30,9 @@ const struct matchers *override_encode(struct arena *arena, struct str rotation,
 [[nodiscard]] bool override_decode(const struct silence *silence,
                                    struct rotation_override *override);
 
+/* Returns true if the filters of a list of silences include tocsin_override="1". */
+bool override_is_selected_by(const struct matchers *filters);
+
 /* A set of overrides that borrow from their silences. It includes those that have ended, because
  * they determine when the current shift began. A zeroed list is empty. */
 struct override_list {

@@ -29,6 +29,7 @@
 #include "base/wire/varint.h"
 #include "model/interval_config.h"
 #include "silence/ack.h"
+#include "silence/override.h"
 #include "silence/recurring.h"
 
 /* The longest time that S6 keeps a change. Some silences are created to last for centuries. */
@@ -930,6 +931,15 @@ static bool check_unchanged(const struct silence *prev, const struct silence_spe
            err_set(err, ERR_CONFLICT, "the silence has been changed in the meantime");
 }
 
+/* Returns true if both sets mark an acknowledgement, an override or a recurring silence. */
+static bool have_same_markers(const struct matchers *a, const struct matchers *b)
+{
+    struct rotation_override override;
+    return (ack_is_marker_set(a) && ack_is_marker_set(b)) ||
+           (override_decode_matchers(a, &override) && override_decode_matchers(b, &override)) ||
+           (recurring_interval(a).n > 0 && recurring_interval(b).n > 0);
+}
+
 bool silence_store_set(struct silence_store *store, struct wire_time now,
                        const struct silence_spec *spec, struct rng *rng,
                        char id_out[SILENCE_ID_TEXT], struct silence_changes *changes,
@@ -972,6 +982,11 @@ bool silence_store_set(struct silence_store *store, struct wire_time now,
     /* An expired silence needs no change, and may be stripped below. */
     if (prev && silence_state_at(prev, now) == SILENCE_EXPIRED)
         prev = NULL;
+
+    /* Clients such as karma do not know annotations, which hold the data of an acknowledgement. */
+    if (prev && spec->annotations.n == 0 && prev->sets_count == 1 && spec->sets_count == 1 &&
+        have_same_markers(prev->sets, spec->sets))
+        parts.annotations = prev->annotations;
 
     bool in_place = prev && can_update(prev, spec, parts.starts_at, now);
     if (in_place) {

@@ -82,6 +82,7 @@ struct silence_listing {
     const struct config *config; /* Retained, because the call releases its own before streaming. */
     struct matchers filters;
     bool wanted[3]; /* Indexed by enum silence_state. */
+    bool with_overrides;
     struct wire_time now;
     const struct silence **selected; /* NULL until the first chunk is written. */
     size_t selected_count, written_count;
@@ -97,12 +98,15 @@ static void end_listing(void *arg)
 }
 
 /* Returns true if the silence belongs in the list. A silence with several matcher sets makes the
- * request fail, as in Alertmanager, but here it is skipped once it has expired. */
+ * request fail, as in Alertmanager, but here it is skipped once it has expired. Overrides are
+ * listed only on request, because clients expire all that they find in the list. */
 static bool is_listed(const struct silence_listing *listing, const struct silence *silence)
 {
     const enum silence_state state = silence_state_at(silence, listing->now);
     return !silence->uncompiled && listing->wanted[state] &&
            (silence->sets_count <= 1 || state != SILENCE_EXPIRED) &&
+           (listing->with_overrides ||
+            !override_decode(silence, &(struct rotation_override){ 0 })) &&
            !api_cancelled(listing->call) && silence_has_matchers(silence, &listing->filters);
 }
 
@@ -175,8 +179,10 @@ void api_get_silences(struct api_call *call)
     listing->wanted[SILENCE_PENDING] = api_param_bool(call, STR("pending"), /*fallback=*/true);
     listing->wanted[SILENCE_EXPIRED] = api_param_bool(call, STR("expired"), /*fallback=*/true);
     call->op.state = listing;
-    if (api_param_filter(call, &listing->filters))
-        api_submit(call, API_SILENCES, on_silences);
+    if (!api_param_filter(call, &listing->filters))
+        return;
+    listing->with_overrides = override_is_selected_by(&listing->filters);
+    api_submit(call, API_SILENCES, on_silences);
 }
 
 /* ---- GET /api/v2/tocsin/silences ---- */
@@ -234,7 +240,7 @@ static void write_page(struct api_op *op)
         const struct silence *silence = listing->selected[i];
         const enum silence_state state = silence_state_at(silence, listing->now);
         struct ack ack;
-        if (ack_decode(silence, &ack) || override_decode(silence, &(struct rotation_override){ 0 }))
+        if (ack_decode(silence, &ack))
             continue;
         counts[state]++;
         if (state != page->state || !matches_search(page, silence))

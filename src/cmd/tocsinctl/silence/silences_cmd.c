@@ -99,6 +99,12 @@ bool ctl_ack_records_get(struct ctl *ctl, struct shown_silence **records, size_t
     return get_silences(ctl, STR("/silences?expired=false&filter=tocsin_ack%3D1"), records, count);
 }
 
+bool ctl_override_records_get(struct ctl *ctl, struct shown_silence **records, size_t *count)
+{
+    return get_silences(ctl, STR("/silences?expired=false&filter=tocsin_override%3D1"), records,
+                        count);
+}
+
 /* ---- Printing ---- */
 
 /* Adds a cell with the matchers. To save space on a terminal, a leading alertname="X" is shown as
@@ -294,6 +300,11 @@ static bool passes_filters(const struct ctl *ctl, const struct silence_query_fla
     }
 
     if (flags->created_by.n && !str_eq(silence->created_by, flags->created_by))
+        return false;
+
+    /* An Alertmanager peer or an earlier version lists overrides without being asked for them. */
+    if (flags->matchers.n == 0 &&
+        override_decode_matchers(&silence->matchers, &(struct rotation_override){ 0 }))
         return false;
 
     /* `alert list` shows acknowledgements. Here they appear only if they are selected, in an

@@ -37,6 +37,10 @@ MUST_CHECK bool ctl_silences_get(struct ctl *ctl, struct shown_silence **silence
 /* Like ctl_silences_get(), for the silences that store acknowledgements. */
 MUST_CHECK bool ctl_ack_records_get(struct ctl *ctl, struct shown_silence **records, size_t *count);
 
+/* Like ctl_silences_get(), for the silences that store overrides. */
+[[nodiscard]] bool ctl_override_records_get(struct ctl *ctl, struct shown_silence **records,
+                                            size_t *count);
+
 /* Returns whether an ID from the command line may be abbreviated, as in the web UI. */
 bool ctl_id_may_be_prefix(const struct ctl *ctl, struct str id);
 
