@@ -2,15 +2,17 @@
 #include "cmd/tocsinctl/client/defaults_int.h"
 
 #include "base/fs.h"
+#include "base/spelling.h"
 #include "base/url/url.h"
 #include "io/http/client_config.h"
 
 #include <stdlib.h>
 #include <unistd.h>
 
-#define HTTP_CONFIG_KEY STR("http.config.file")
-#define OTHER_URLS_KEY  STR("other-urls")
-#define AMTOOL_URL_KEY  STR("alertmanager.url")
+#define HTTP_CONFIG_KEY    STR("http.config.file")
+#define OTHER_URLS_KEY     STR("other-urls")
+#define AMTOOL_URL_KEY     STR("alertmanager.url")
+#define AMTOOL_COMMENT_KEY STR("comment_required")
 
 static bool is_scalar(const struct yaml_node *node)
 {
@@ -55,12 +57,44 @@ static bool load_file(struct ctl *ctl, struct str path)
     return ok || err_wrap(&ctl->err, "could not load config file: %.*s", STR_ARG(path));
 }
 
+static void consider_flags(struct spelling *search, const struct command *command)
+{
+    for (size_t i = 0; i < command->flags_count; i++)
+        (void)spelling_consider(search, str_c(command->flags[i].name));
+    for (size_t i = 0; i < command->commands_count; i++)
+        consider_flags(search, command->commands[i]);
+}
+
+/* Rejects a key of tocsinctl's own file that no command would read. amtool ignores such keys, so
+ * its files may have them. */
+static bool check_own_keys(struct ctl *ctl, const struct yaml_node *root, struct str path)
+{
+    for (size_t i = 0; root && root->kind == YAML_MAPPING && i < root->n; i++) {
+        const struct yaml_node *key = root->pairs[i].key;
+        struct spelling search = { .word = key->text, .edits_max = 2 };
+        (void)spelling_consider(&search, OTHER_URLS_KEY);
+        (void)spelling_consider(&search, AMTOOL_URL_KEY);
+        (void)spelling_consider(&search, AMTOOL_COMMENT_KEY);
+        consider_flags(&search, ctl->program);
+        if (search.best.n && search.edits == 0)
+            continue;
+
+        const struct str hint =
+            search.best.n ? arena_printf(ctl->arena, "did you mean %.*s?", STR_ARG(search.best))
+                          : STR("a key is the name of a flag");
+        return err_set(&ctl->err, ERR_INVALID,
+                       "could not load config file: %.*s: line %u: unknown key %s; %.*s",
+                       STR_ARG(path), key->line, bind_quote(key->text).text, STR_ARG(hint));
+    }
+    return true;
+}
+
 bool defaults_load(struct ctl *ctl)
 {
     const struct str home = str_c(getenv("HOME"));
     if (ctl->persona == CTL_TOCSINCTL) {
         const struct str path = arena_printf(ctl->arena, "%.*s/" DEFAULTS_OWN_FILE, STR_ARG(home));
-        if (!load_file(ctl, path))
+        if (!load_file(ctl, path) || !check_own_keys(ctl, ctl->defaults->docs[0].root, path))
             return false;
         if (ctl->defaults->count > 0)
             ctl->defaults->own_path = path;
@@ -89,7 +123,7 @@ static const struct yaml_node *find_key(const struct yaml_node *root, struct str
     if (!node)
         node = yaml_get(root, name);
     if (!node && str_eq(name, STR("require-comment")))
-        node = yaml_get(root, STR("comment_required"));
+        node = yaml_get(root, AMTOOL_COMMENT_KEY);
     return node;
 }
 
