@@ -4,27 +4,12 @@
 #include "base/minmax.h"
 #include "model/config_types.h"
 #include "model/duration.h"
-#include "model/gotime.h"
+#include "model/typed_time.h"
 
 static constexpr int64_t DAY_S = 86400;
 static constexpr int64_t EVERY_MAX_MS = 366 * DAY_S * 1000;
 
 /* ---- Configuration ---- */
-
-bool rotation_parse_local_time(struct str text, int64_t *local_s)
-{
-    static const char *const layouts[] = { "2006-01-02 15:04", "2006-01-02T15:04",
-                                           "2006-01-02 15:04:05", "2006-01-02T15:04:05",
-                                           "2006-01-02" };
-    for (size_t i = 0; i < ARRAY_LEN(layouts); i++) {
-        struct go_time time;
-        if (go_time_parse(str_c(layouts[i]), text, &time, &(struct err){ 0 })) {
-            *local_s = time.t.s;
-            return true;
-        }
-    }
-    return false;
-}
 
 static void release_zone(void *zone)
 {
@@ -34,10 +19,12 @@ static void release_zone(void *zone)
 static bool rotation_check(struct binding *binding, void *object, struct err *err)
 {
     struct rotation *rotation = object;
-    if (!rotation_parse_local_time(rotation->start, &rotation->start_local_s))
+    struct go_time start;
+    if (!typed_time_parse_local(rotation->start, &start))
         return err_set_key(err, "start",
                            "rotation needs a date and a time without a zone in start, such as "
                            "2030-01-07 09:00");
+    rotation->start_local_s = start.t.s;
     if (rotation->every_ms <= 0 || rotation->every_ms % 1000 || rotation->every_ms > EVERY_MAX_MS)
         return err_set_key(err, "every",
                            "rotation needs whole seconds from 1s to 366d in every, such as 1w");
@@ -115,6 +102,31 @@ wall_ms rotation_instant_of(const struct rotation *rotation, int64_t local_s)
     return early_s * 1000;
 }
 
+bool rotation_parse_time(const struct rotation *rotation, struct str text, wall_ms *time,
+                         struct err *err)
+{
+    struct go_time parsed;
+    if (typed_time_parse_instant(text, &parsed)) {
+        *time = wire_time_to_ms(parsed.t);
+        return true;
+    }
+
+    const size_t weekday_bytes = strlen("Mon ");
+    const bool has_weekday = text.n > weekday_bytes && text.p[weekday_bytes - 1] == ' ';
+    if (!typed_time_parse_local(has_weekday ? str_from(text, weekday_bytes) : text, &parsed))
+        return err_set(err, ERR_INVALID,
+                       "expected a time such as 2030-01-31 18:00, RFC 3339 or Unix seconds");
+
+    /* A weekday that does not fit reveals a mistake in the date. */
+    struct civil date;
+    zone_civil(zone_utc(), parsed.t, &date);
+    const struct str weekday = go_weekday_name(date.weekday);
+    if (has_weekday && !str_starts(weekday, str_sub(text, 0, weekday_bytes - 1)))
+        return err_set(err, ERR_INVALID, "that date is a %.*s", STR_ARG(weekday));
+    *time = rotation_instant_of(rotation, parsed.t.s);
+    return true;
+}
+
 static int64_t divide_down(int64_t dividend, int64_t divisor)
 {
     return dividend / divisor - (dividend % divisor < 0 ? 1 : 0);
@@ -126,7 +138,8 @@ static wall_ms hand_over_at(const struct rotation *rotation, int64_t number)
                                rotation->start_local_s + number * (rotation->every_ms / 1000));
 }
 
-static struct shift scheduled_shift_at(const struct rotation *rotation, wall_ms time)
+/* Returns the number of the last hand-over at or before a time. */
+static int64_t shift_number_at(const struct rotation *rotation, wall_ms time)
 {
     const int64_t local_s = local_time_at(rotation, divide_down(time, 1000));
     int64_t number = divide_down(local_s - rotation->start_local_s, rotation->every_ms / 1000);
@@ -134,7 +147,25 @@ static struct shift scheduled_shift_at(const struct rotation *rotation, wall_ms 
     /* In a repeated hour, the local clock has already reached later hand-overs. */
     while (hand_over_at(rotation, number + 1) <= time)
         number++;
+    return number;
+}
 
+bool rotation_start_for(const struct rotation *rotation, struct str member, wall_ms time,
+                        int64_t *start_local_s)
+{
+    for (size_t i = 0; i < rotation->members.n; i++) {
+        if (!str_eq(rotation->members.v[i], member))
+            continue;
+        const int64_t shifts = shift_number_at(rotation, time) - (int64_t)i;
+        *start_local_s = rotation->start_local_s + shifts * (rotation->every_ms / 1000);
+        return true;
+    }
+    return false;
+}
+
+static struct shift scheduled_shift_at(const struct rotation *rotation, wall_ms time)
+{
+    const int64_t number = shift_number_at(rotation, time);
     const int64_t count = (int64_t)rotation->members.n;
     return (struct shift){
         .member = rotation->members.v[number - divide_down(number, count) * count],

@@ -62,12 +62,19 @@ wall_ms roster_on_duty_since(const struct roster *roster, struct shift shift);
 /* Returns true if the rotation has a member with this name. */
 bool rotation_has_member(const struct rotation *rotation, struct str name);
 
-/* Parses a date and a time of day, such as "2030-01-31 18:00" or "2030-01-31T18:00:05", into the
- * Unix time that it would be in UTC. Returns false if the text has another form. */
-[[nodiscard]] bool rotation_parse_local_time(struct str text, int64_t *local_s);
+/* Parses a time of model/typed_time.h. One without a zone is in the rotation's location, and may
+ * follow its weekday, as in "Thu 2030-01-31 18:00". Fails with ERR_INVALID. */
+[[nodiscard]] bool rotation_parse_time(const struct rotation *rotation, struct str text,
+                                       wall_ms *time, struct err *err);
 
-/* Returns when the clock of the rotation's location first reaches such a time. */
+/* Returns when the clock of the rotation's location first reaches a local time, which is given as
+ * the Unix time that it would be in UTC. */
 wall_ms rotation_instant_of(const struct rotation *rotation, int64_t local_s);
+
+/* Finds a `start` that keeps the times of the hand-overs, and schedules a member at a time. Returns
+ * false if the rotation has no such member. */
+[[nodiscard]] bool rotation_start_for(const struct rotation *rotation, struct str member,
+                                      wall_ms time, int64_t *start_local_s);
 
 /* Appends a description such as "first, second every 1w from 2030-01-07 09:00 Europe/Berlin". */
 void rotation_describe(struct buf *out, const struct rotation *rotation);

@@ -39,7 +39,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         (void)!ack_request_parse(&a, in, &ack, &(struct err){ 0 });
         struct override_request override;
         if (override_request_parse(&a, in, &override, &(struct err){ 0 }))
-            (void)!rotation_parse_local_time(override.starts_at, &(int64_t){ 0 });
+            (void)!rotation_parse_time(&(struct rotation){ 0 }, override.starts_at, &(wall_ms){ 0 },
+                                       &(struct err){ 0 });
         struct test_request test;
         (void)!test_request_parse(&a, in, &test, &(struct err){ 0 });
     } else {

@@ -4,7 +4,7 @@
  * A client with scopes may change a rotation only if the labels of its receiver are within one. */
 #include "api/alertmanager/oncall.h"
 
-#include "api/alertmanager/events_int.h"
+#include "api/alertmanager/oncall_calendar.h"
 #include "api/alertmanager/silence_scope.h"
 #include "api/alertmanager/silence_write.h"
 #include "api/alertmanager/v2.h"
@@ -12,6 +12,7 @@
 #include "base/json/reader.h"
 #include "base/mem.h"
 #include "base/minmax.h"
+#include "config/alertmanager/escalation.h"
 #include "silence/override.h"
 
 /* A rotation lists at least this many shifts, and enough for each member to have one. */
@@ -20,7 +21,7 @@ static constexpr size_t SHIFTS_MIN = 6;
 /* The most overrides that are listed for a rotation. */
 static constexpr size_t OVERRIDES_MAX = 200;
 
-static bool is_in_scope(const struct api_call *call, const struct config_receiver *receiver)
+bool oncall_is_in_scope(const struct api_call *call, const struct config_receiver *receiver)
 {
     const struct access_scopes scopes = access_scopes_of(&call->access, call->req->arena);
     for (size_t i = 0; receiver && i < scopes.n; i++) {
@@ -90,11 +91,47 @@ static int by_start(const void *a, const void *b)
     return str_cmp(x->id, y->id);
 }
 
+/* Returns true if the override puts its member on duty, at or after `time`, while that member is on
+ * duty in the other roster too. */
+static bool doubles_duty(const struct roster *roster, const struct rotation_override *override,
+                         const struct roster *other, wall_ms time)
+{
+    constexpr size_t PERIODS_MAX = 64;
+    if (!rotation_has_member(other->rotation, override->member))
+        return false;
+
+    time = max_i64(time, override->starts_at);
+    for (size_t i = 0; i < PERIODS_MAX && time < override->ends_at; i++) {
+        const struct shift own = roster_shift_at(roster, time);
+        const struct shift parallel = roster_shift_at(other, time);
+        if (own.override == override && str_eq(parallel.member, override->member))
+            return true;
+        time = min_i64(own.until, parallel.until);
+    }
+    return false;
+}
+
+static void write_double_duty(const struct api_call *call, struct json_writer *writer,
+                              const struct roster *roster, const struct rotation_override *override,
+                              struct str_list linked, wall_ms time)
+{
+    for (size_t i = 0; i < linked.n && !api_cancelled(call); i++) {
+        struct roster other = *roster;
+        other.name = linked.v[i];
+        other.rotation = find_receiver(call, other.name)->rotation;
+        if (doubles_duty(roster, override, &other, time)) {
+            jw_kv(writer, STR("alsoOnDutyFor"), other.name);
+            return;
+        }
+    }
+}
+
 /* `silences` maps the ID of each override to its silence. */
 static void write_overrides(const struct api_call *call, struct json_writer *writer,
                             const struct roster *roster, const struct map *silences, wall_ms time)
 {
     size_t count = 0;
+    struct str_list linked = { 0 };
     jw_key_array(writer, STR("overrides"));
     for (size_t i = 0; i < roster->overrides_count && count < OVERRIDES_MAX; i++) {
         const struct rotation_override *override = &roster->overrides[i];
@@ -112,20 +149,46 @@ static void write_overrides(const struct api_call *call, struct json_writer *wri
         jw_kv(writer, STR("comment"), silence->comment);
         if (!rotation_has_member(roster->rotation, override->member))
             jw_kv_bool(writer, STR("ignored"), true);
+        if (count == 0)
+            linked = config_linked_rotations(call->req->arena, call->config, roster->name);
+        write_double_duty(call, writer, roster, override, linked, time);
         jw_object_end(writer);
         count++;
     }
     jw_array_end(writer);
 }
 
+struct oncall_query {
+    struct str member; /* Empty for all. */
+    bool is_calendar;
+    struct selected_rotation {
+        const struct config_receiver *receiver;
+        wall_ms time; /* INT64_MIN means now. */
+    } *rotations;
+    size_t rotations_count;
+};
+
+static void write_rotation(const struct api_call *call, struct json_writer *writer,
+                           const struct roster *roster, const struct map *silences, wall_ms time)
+{
+    const struct rotation *rotation = roster->rotation;
+    jw_object(writer);
+    jw_kv(writer, STR("receiver"), roster->name);
+    jw_kv(writer, STR("location"), rotation->location.n ? rotation->location : STR("UTC"));
+    jw_kv_strs(writer, STR("members"), rotation->members.v, rotation->members.n);
+    jw_kv_bool(writer, STR("inScope"), oncall_is_in_scope(call, find_receiver(call, roster->name)));
+    write_shifts(call, writer, roster, time);
+    write_overrides(call, writer, roster, silences, time);
+    jw_object_end(writer);
+}
+
 static void on_silences(struct api_op *op)
 {
     struct api_call *call = op->user;
-    const wall_ms *requested = op->state;
+    const struct oncall_query *query = op->state;
     if (!api_op_ok(op, 500, /*end=*/NULL))
         return;
 
-    const wall_ms time = *requested == INT64_MIN ? wire_time_to_ms(op->now) : *requested;
     const struct override_list overrides = override_list_of_view(call->req->arena, op->silences);
     mem_sort(overrides.v, overrides.n, sizeof *overrides.v, by_start);
 
@@ -135,47 +198,104 @@ static void on_silences(struct api_op *op)
         if (override_decode(silence, &(struct rotation_override){ 0 }))
             map_put(&silences, silence->id, discard_const(silence));
 
+    const struct oncall_calendar calendar = {
+        .out = &call->res->body, .member = query->member, .silences = &silences, .now = op->now
+    };
     struct json_writer writer;
     api_body_begin(call, &writer);
-    jw_array(&writer);
-    const size_t count = call->config ? call->config->alertmanager->receivers_count : 0;
-    for (size_t i = 0; i < count && !api_cancelled(call); i++) {
-        const struct config_receiver *receiver = &call->config->alertmanager->receivers[i];
-        const struct rotation *rotation = receiver->rotation;
-        if (!rotation)
-            continue;
+    if (query->is_calendar)
+        oncall_calendar_begin(&calendar, http_param_get(&call->params, STR("receiver")));
+    else
+        jw_array(&writer);
 
-        const struct roster roster = { receiver->name, rotation, overrides.v, overrides.n };
-        jw_object(&writer);
-        jw_kv(&writer, STR("receiver"), receiver->name);
-        jw_kv(&writer, STR("location"), rotation->location.n ? rotation->location : STR("UTC"));
-        jw_kv_strs(&writer, STR("members"), rotation->members.v, rotation->members.n);
-        jw_kv_bool(&writer, STR("inScope"), is_in_scope(call, receiver));
-        write_shifts(call, &writer, &roster, time);
-        write_overrides(call, &writer, &roster, &silences, time);
-        jw_object_end(&writer);
+    for (size_t i = 0; i < query->rotations_count && !api_cancelled(call); i++) {
+        const struct selected_rotation *selected = &query->rotations[i];
+        const wall_ms time =
+            selected->time == INT64_MIN ? wire_time_to_ms(op->now) : selected->time;
+        const struct roster roster = { selected->receiver->name, selected->receiver->rotation,
+                                       overrides.v, overrides.n };
+        if (query->is_calendar)
+            oncall_calendar_add(&calendar, &roster, time);
+        else
+            write_rotation(call, &writer, &roster, &silences, time);
     }
-    jw_array_end(&writer);
-
     map_deinit(&silences);
     silence_view_release(op->silences);
-    api_body_end_tagged(call);
+
+    if (query->is_calendar) {
+        oncall_calendar_end(&calendar);
+        http_response_set_header(call->res, STR("Content-Type"),
+                                 STR("text/calendar; charset=utf-8"));
+        http_response_set_header(call->res, STR("Content-Disposition"),
+                                 STR("attachment; filename=\"oncall.ics\""));
+        api_respond_empty(call, 200);
+    } else {
+        jw_array_end(&writer);
+        api_body_end_tagged(call);
+    }
+}
+
+/* Leaves *time unchanged if the text is empty. */
+static bool parse_time(const struct rotation *rotation, const char *key, struct str text,
+                       wall_ms *time, struct err *err)
+{
+    /* The shifts of this time must still have years of four digits. */
+    constexpr wall_ms YEAR_9000_MS = 221845392000000;
+    if (text.n == 0)
+        return true;
+    if (!rotation_parse_time(rotation, text, time, err))
+        return err_wrap(err, "%s", key);
+    return (*time >= 0 && *time <= YEAR_9000_MS) ||
+           err_set(err, ERR_INVALID, "%s: must be between the years 1970 and 9000", key);
+}
+
+/* Fails with ERR_NOT_FOUND if the parameters name a rotation or a member that does not exist. */
+static bool read_query(const struct api_call *call, struct oncall_query *query, struct err *err)
+{
+    const struct str format = http_param_get(&call->params, STR("format"));
+    const struct str name = http_param_get(&call->params, STR("receiver"));
+    const struct str time = http_param_get(&call->params, STR("time"));
+    query->member = http_param_get(&call->params, STR("member"));
+    query->is_calendar = str_eq(format, STR("ics"));
+    if (format.n && !query->is_calendar && !str_eq(format, STR("json")))
+        return err_set(err, ERR_INVALID, "format: json or ics");
+
+    const size_t count = call->config ? call->config->alertmanager->receivers_count : 0;
+    query->rotations = arena_alloc_array(call->req->arena, count, sizeof *query->rotations);
+    bool has_name = false;
+    for (size_t i = 0; i < count; i++) {
+        const struct config_receiver *receiver = &call->config->alertmanager->receivers[i];
+        if (!receiver->rotation || (name.n && !str_eq(name, receiver->name)))
+            continue;
+        has_name = true;
+        if (query->member.n && !rotation_has_member(receiver->rotation, query->member))
+            continue;
+
+        struct selected_rotation *selected = &query->rotations[query->rotations_count++];
+        *selected = (struct selected_rotation){ receiver, INT64_MIN };
+        if (!parse_time(receiver->rotation, "time", time, &selected->time, err))
+            return false;
+    }
+
+    if (name.n && !has_name)
+        return err_set(err, ERR_NOT_FOUND, "receiver: no rotation has the name %s",
+                       bind_quote(name).text);
+    if (query->member.n && query->rotations_count == 0)
+        return err_set(err, ERR_NOT_FOUND, "member: %s is in no such rotation",
+                       bind_quote(query->member).text);
+    return true;
 }
 
 void api_get_oncall(struct api_call *call)
 {
-    /* The shifts of this time must still have years of four digits. */
-    constexpr wall_ms YEAR_9000_MS = 221845392000000;
-    wall_ms *time = ARENA_NEW(call->req->arena, wall_ms);
-    *time = INT64_MIN;
-    if (!api_event_param_time(call, STR("time"), time))
-        return;
-    if (*time != INT64_MIN && (*time < 0 || *time > YEAR_9000_MS)) {
-        api_respond_bad(call, STR("time: must be between the years 1970 and 9000"));
+    struct oncall_query *query = ARENA_NEW(call->req->arena, struct oncall_query);
+    struct err err = { 0 };
+    if (!read_query(call, query, &err)) {
+        api_respond_string(call, err.code == ERR_NOT_FOUND ? 404 : 400, err_text(&err));
         return;
     }
 
-    call->op.state = time;
+    call->op.state = query;
     api_submit(call, API_SILENCES, on_silences);
 }
 
@@ -212,36 +332,31 @@ bool override_request_parse(struct arena *arena, struct str body, struct overrid
     return request->member.n || err_set(err, ERR_INVALID, "member: a name is required");
 }
 
-/* Leaves *time unchanged if the text is empty. */
-static bool parse_time(const struct rotation *rotation, const char *key, struct str text,
-                       struct wire_time *time, struct err *err)
-{
-    int64_t local_s;
-    if (rotation_parse_local_time(text, &local_s)) {
-        *time = wire_time_from_ms(rotation_instant_of(rotation, local_s));
-        return true;
-    }
-    return text.n == 0 || rfc3339_parse(text, time, /*offset_s=*/NULL) ||
-           err_set(err, ERR_INVALID, "%s: expected a time such as 2030-01-31 18:00, or RFC 3339",
-                   key);
-}
-
-/* Fills in the period of spec. By default it lasts from now until the next scheduled hand-over. */
+/* Fills in the period of spec. By default it lasts from now until the next scheduled hand-over. A
+ * start in the past means now, unless it is so early that its month or year must be wrong. */
 static bool read_period(const struct rotation *rotation, const struct override_request *request,
-                        struct wire_time now, struct silence_spec *spec, struct err *err)
+                        wall_ms now, struct silence_spec *spec, struct err *err)
 {
-    spec->starts_at = now;
-    if (!parse_time(rotation, "startsAt", request->starts_at, &spec->starts_at, err))
-        return false;
-    if (wire_time_cmp(spec->starts_at, now) < 0)
-        spec->starts_at = now;
-
+    constexpr int64_t BACKDATING_MAX_MS = INT64_C(21) * 24 * 3600 * 1000;
     const struct roster schedule = { .rotation = rotation };
-    spec->ends_at =
-        wire_time_from_ms(roster_shift_at(&schedule, wire_time_to_ms(spec->starts_at)).until);
-    return parse_time(rotation, "endsAt", request->ends_at, &spec->ends_at, err) &&
-           (wire_time_cmp(spec->starts_at, spec->ends_at) < 0 ||
-            err_set(err, ERR_INVALID, "endsAt: must be after the start and in the future"));
+    wall_ms start = now;
+    if (!parse_time(rotation, "startsAt", request->starts_at, &start, err))
+        return false;
+    wall_ms end = roster_shift_at(&schedule, start).until;
+    if (!parse_time(rotation, "endsAt", request->ends_at, &end, err))
+        return false;
+
+    if (end <= now && request->ends_at.n == 0)
+        return err_set(err, ERR_INVALID, "startsAt: that shift has already ended; check the date");
+    if (end <= max_i64(start, now))
+        return err_set(err, ERR_INVALID, "endsAt: must be after the start and in the future");
+    if (start < roster_shift_at(&schedule, now).from - BACKDATING_MAX_MS)
+        return err_set(err, ERR_INVALID,
+                       "startsAt: is over three weeks before the current shift; check the date");
+
+    spec->starts_at = wire_time_from_ms(max_i64(start, now));
+    spec->ends_at = wire_time_from_ms(end);
+    return true;
 }
 
 static void on_stored(struct api_op *op)
@@ -310,13 +425,13 @@ void api_post_override(struct api_call *call)
         api_respond_string(call, 404,
                            arena_printf(arena, "receiver: no rotation has the name %s",
                                         bind_quote(request.receiver).text));
-    } else if (!is_in_scope(call, receiver)) {
+    } else if (!oncall_is_in_scope(call, receiver)) {
         respond_out_of_scope(call);
     } else if (!rotation_has_member(rotation, request.member)) {
         respond_not_a_member(call, rotation, request.member);
     } else if (spec->created_by.n == 0) {
         api_respond_bad(call, STR("createdBy: a name is required"));
-    } else if (!read_period(rotation, &request, call->now, spec, &err)) {
+    } else if (!read_period(rotation, &request, wire_time_to_ms(call->now), spec, &err)) {
         api_respond_bad(call, err_text(&err));
     } else {
         api_audit_detail(call, "starts_at",
@@ -357,7 +472,7 @@ static void on_found(struct api_op *op)
     api_audit_detail(call, "receiver", arena_str(call->req->arena, override.rotation));
     api_audit_detail(call, "member", arena_str(call->req->arena, override.member));
     silence_release(silence);
-    if (is_in_scope(call, receiver))
+    if (oncall_is_in_scope(call, receiver))
         api_submit(call, API_SILENCE_EXPIRE, on_removed);
     else
         respond_out_of_scope(call);

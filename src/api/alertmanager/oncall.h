@@ -1,4 +1,5 @@
-/* The request body of POST /api/v2/tocsin/oncall/overrides. The handlers are declared in v2.h. */
+/* The request body of POST /api/v2/tocsin/oncall/overrides, and the scope of a rotation. The
+ * handlers are declared in v2.h. */
 #ifndef TOCSIN_API_ALERTMANAGER_ONCALL_H
 #define TOCSIN_API_ALERTMANAGER_ONCALL_H
 
@@ -16,5 +17,11 @@ struct override_request {
  * member. May be called on any thread. */
 [[nodiscard]] bool override_request_parse(struct arena *arena, struct str body,
                                           struct override_request *request, struct err *err);
+
+/* Returns true if the client has no scope, or one that includes the labels of the receiver, which
+ * may be NULL. */
+struct api_call;
+struct config_receiver;
+bool oncall_is_in_scope(const struct api_call *call, const struct config_receiver *receiver);
 
 #endif

@@ -44,7 +44,7 @@
 #define TIME_FORMS_HELP                                                                            \
     "Every flag that takes a time accepts RFC 3339, Unix seconds, and the times that tocsinctl "   \
     "prints, such as \"2030-01-31 18:00:05\", \"2030-01-31 18:00\" or 2030-01-31. A time without " \
-    "a zone is in UTC, except in oncall override."
+    "a zone is in UTC, except in oncall."
 #define TIME_SYNTAX       "in RFC 3339, such as 2030-01-31T18:00:00Z"
 #define SERVER_ARG        "Base URL of the server, unless --url gives it."
 #define QUERY_TIME_SYNTAX "in RFC 3339 or in Unix seconds"

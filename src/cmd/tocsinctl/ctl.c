@@ -15,11 +15,11 @@
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "io/os/systemd.h"
+#include "model/typed_time.h"
 #include "promql/promql.h"
 #include "server/runtime/features.h"
 
 #include <errno.h>
-#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -253,19 +253,8 @@ bool ctl_parse_flag_time(struct ctl *ctl, struct str text, struct go_time *t)
     if (ctl->persona != CTL_TOCSINCTL)
         return ctl_parse_time(text, t, &ctl->err);
 
-    static const char *const layouts[] = { "2006-01-02T15:04:05Z07:00", "2006-01-02 15:04:05 UTC",
-                                           "2006-01-02 15:04:05", "2006-01-02 15:04",
-                                           "2006-01-02" };
-    for (size_t i = 0; i < ARRAY_LEN(layouts); i++)
-        if (go_time_parse(str_c(layouts[i]), text, t, &(struct err){ 0 }))
-            return true;
-
-    /* Other numbers are more likely a time of day, a date without dashes, or milliseconds. */
-    double seconds;
-    if (num_parse_f64(text, &seconds, /*range=*/NULL) && seconds >= 1e9 && seconds < 1e10) {
-        *t = (struct go_time){ .t = wire_time_from_ms(llround(seconds * 1000)) };
+    if (typed_time_parse_instant(text, t) || typed_time_parse_local(text, t))
         return true;
-    }
     err_set(&ctl->err, ERR_INVALID, "\"%.*s\" is not a time", STR_ARG(text));
     return err_add_hint(
         &ctl->err, "Write a time as \"2030-01-31 18:00\" in UTC, in RFC 3339, or in Unix seconds.");

@@ -28,6 +28,8 @@ def test_night_is_swapped_and_taken_back_on_a_phone():
     browser.press("nav a", "Server")
     browser.press(".tabs a", "On call")
     browser.see("is on duty", "Asia/Tokyo")
+    calendar = browser.find("a", "<b>second").get_attribute("href")
+    assert calendar.endswith("/api/v2/tocsin/oncall?format=ics&member=%3Cb%3Esecond")
     assert browser.violations() == []
 
     browser.press("button", "Swap")

@@ -43,9 +43,10 @@ static int tear_down(void **state)
 
 static wall_ms utc(const char *text)
 {
-    int64_t unix_s;
-    assert_true(rotation_parse_local_time(str_c(text), &unix_s));
-    return unix_s * 1000;
+    wall_ms time = 0;
+    assert_true(
+        rotation_parse_time(&(struct rotation){ 0 }, str_c(text), &time, &(struct err){ 0 }));
+    return time;
 }
 
 static struct rotation in_berlin(const char *start, int64_t every_ms)
@@ -165,6 +166,46 @@ static void override_of_another_rotation_or_receiver_is_ignored(void **state)
                  "2027-01-11 08:00", "2027-01-18 08:00");
 }
 
+static void typed_time_is_local_unless_it_has_a_zone(void **state)
+{
+    (void)state;
+    const struct rotation rotation = in_berlin("2027-01-11 09:00", WEEK_MS);
+    constexpr wall_ms EXPECTED = 1'814'457'600'000; /* Thursday, 2027-07-01 16:00 UTC. */
+    static const char *const valid[] = { "2027-07-01 18:00",
+                                         "2027-07-01T18:00:00",
+                                         "Thu 2027-07-01 18:00",
+                                         "2027-07-01 16:00 UTC",
+                                         "2027-07-01 16:00:00 UTC",
+                                         "2027-07-01T17:00:00+01:00",
+                                         "1814457600" };
+    static const char *const invalid[] = {
+        "Fri 2027-07-01 18:00", "Thu ",         "18:00", "20270701", " UTC",
+        "2027-02-30 18:00",     "1814457600000"
+    };
+
+    wall_ms time = 0;
+    for (size_t i = 0; i < ARRAY_LEN(valid); i++) {
+        assert_true(rotation_parse_time(&rotation, str_c(valid[i]), &time, &(struct err){ 0 }));
+        assert_int_equal(time, EXPECTED);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(invalid); i++)
+        assert_false(rotation_parse_time(&rotation, str_c(invalid[i]), &time, &(struct err){ 0 }));
+}
+
+static void start_for_a_member_keeps_the_hand_overs(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(members); i++) {
+        struct rotation rotation = in_berlin("2027-01-11 09:00", WEEK_MS);
+        int64_t start_s = 0;
+        assert_false(rotation_start_for(&rotation, STR("left"), utc("2027-03-24"), &start_s));
+        assert_true(rotation_start_for(&rotation, members[i], utc("2027-03-24"), &start_s));
+        rotation.start_local_s = start_s;
+        expect_shift(&(struct roster){ .rotation = &rotation }, "2027-03-24", members[i].p,
+                     "2027-03-22 08:00", "2027-03-29 07:00");
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -174,6 +215,8 @@ int main(void)
         cmocka_unit_test(shifts_shorter_than_a_transition_leave_no_gap),
         cmocka_unit_test(latest_override_applies_in_any_order),
         cmocka_unit_test(override_of_another_rotation_or_receiver_is_ignored),
+        cmocka_unit_test(typed_time_is_local_unless_it_has_a_zone),
+        cmocka_unit_test(start_for_a_member_keeps_the_hand_overs),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }

@@ -19,6 +19,7 @@ interface Override extends Period {
   createdBy: string;
   comment: string;
   ignored?: true; // the receiver is no longer a member
+  alsoOnDutyFor?: string; // a rotation that backs this one up, or that this one backs up
 }
 interface Rotation {
   receiver: string;
@@ -33,6 +34,9 @@ interface Rotation {
 }
 
 const OVERRIDES = "api/v2/tocsin/oncall/overrides";
+
+const calendarUrl = (selection: Record<string, string>) =>
+  `api/v2/tocsin/oncall?${new URLSearchParams({ format: "ics", ...selection })}`;
 
 /* Drops the seconds and the offset, which gives the value of a datetime-local input. */
 const localPart = (time: string) => time.slice(0, "2030-01-31T18:00".length);
@@ -158,6 +162,14 @@ function RotationCard(props: { rotation: Rotation; session: Session; reload: () 
           `${rotation.next} takes over on ${formatLocal(rotation.handOverAt)}. `}
         Times are in {rotation.location}.
       </p>
+      <p class="dim">
+        Calendars: <a href={calendarUrl({ receiver: rotation.receiver })}>all members</a>
+        {[...new Set(rotation.members)].map((member) => (
+          <span key={member}>
+            , <a href={calendarUrl({ member })}>{member}</a>
+          </span>
+        ))}
+      </p>
       {rotation.shifts.map((shift) => (
         <div class="row" key={shift.startsAt}>
           <div class="head">
@@ -176,6 +188,9 @@ function RotationCard(props: { rotation: Rotation; session: Session; reload: () 
           <div class="head">
             <b>{override.member}</b>
             {override.ignored && <span class="trouble">ignored: not a member</span>}
+            {override.alsoOnDutyFor && (
+              <span class="warn">also on duty for {override.alsoOnDutyFor}</span>
+            )}
             <PeriodParts {...override} />
           </div>
           <div class="actions">

@@ -25,13 +25,8 @@ static json_t *get_rotations(struct ctl *ctl, struct str time, struct str *body)
     struct buf path = { 0 };
     buf_c(&path, ONCALL_PATH);
     if (time.n) {
-        wall_ms time_ms;
-        if (!ctl_parse_flag_ms(ctl, "--time", time, &time_ms)) {
-            buf_deinit(&path);
-            return NULL;
-        }
         buf_c(&path, "?time=");
-        rfc3339_write_ms(&path, wire_time_from_ms(time_ms));
+        http_query_escape(&path, time);
     }
     if (!ctl_api_ok(ctl, "GET", arena_str_take(ctl->arena, &path), /*body=*/STR_EMPTY, ONCALL_PATH,
                     "getOncall", body))
@@ -42,6 +37,29 @@ static json_t *get_rotations(struct ctl *ctl, struct str time, struct str *body)
         return rotations;
     json_decref(rotations);
     return NULL;
+}
+
+/* Warns about each override that puts its member on duty in two rotations that back each other up.
+ * If `id` is not empty, only that override counts. */
+static void warn_of_double_duty(struct ctl *ctl, const json_t *rotations, struct str id)
+{
+    for (size_t i = 0; i < json_array_size(rotations); i++) {
+        const json_t *rotation = json_array_get(rotations, i);
+        const json_t *overrides = js_at(rotation, "overrides");
+        for (size_t k = 0; k < json_array_size(overrides); k++) {
+            const json_t *override = json_array_get(overrides, k);
+            const struct str other = js_str(override, "alsoOnDutyFor");
+            if (other.n == 0 || (id.n && !str_eq(id, js_str(override, "id"))))
+                continue;
+            const struct str from = local_time(ctl, override, "startsAt");
+            ctl_warn(ctl, arena_printf(ctl->arena,
+                                       "%.*s is on duty for both %.*s and %.*s during the override "
+                                       "from %.*s, so an escalation reaches the same person",
+                                       STR_ARG(js_str(override, "member")),
+                                       STR_ARG(js_str(rotation, "receiver")), STR_ARG(other),
+                                       STR_ARG(from)));
+        }
+    }
 }
 
 /* ---- oncall show ---- */
@@ -115,6 +133,7 @@ static int run_show(struct ctl *ctl)
         buf_str(&ctl->out, body);
     else
         print_rotations(ctl, rotations);
+    warn_of_double_duty(ctl, rotations, /*id=*/STR_EMPTY);
     json_decref(rotations);
     return 0;
 }
@@ -127,9 +146,10 @@ static const struct command show_command = {
     .values_bytes = sizeof(struct show_flags),
     FLAGS(show_flags),
     .help = "Show who is on duty, who is next, and the overrides.\n\n"
-            "Times are printed in the location of each rotation. With -o json, the output also "
+            "Times are read and printed in the location of each rotation. With -o json, the output "
+            "also "
             "lists the next shifts.",
-    .examples = "% oncall\n% oncall show --time=2030-01-31T18:00:00Z",
+    .examples = "% oncall\n% oncall show --time='2030-01-31 18:00'",
 };
 
 /* ---- oncall override ---- */
@@ -229,6 +249,12 @@ static int run_override(struct ctl *ctl)
         ctl_print_note(arena_printf(
             ctl->arena, "%s: %.*s is on duty for %.*s from %.*s until %.*s\n", ctl->name,
             STR_ARG(flags->member), STR_ARG(rotation), STR_ARG(from), STR_ARG(until)));
+
+    /* The override is stored, so a failure of this request is not an error. */
+    json_t *rotations = get_rotations(ctl, /*time=*/STR_EMPTY, &response);
+    ctl->err = (struct err){ 0 };
+    warn_of_double_duty(ctl, rotations, js_str(override, "id"));
+    json_decref(rotations);
     json_decref(override);
     return 0;
 }
@@ -240,8 +266,8 @@ static const struct command override_command = {
     FLAGS(override_flags),
     ARGS(override_args),
     .help = "Give a period of a rotation to one of its members, and print the ID.\n\n"
-            "A time such as \"2030-01-31 18:00\" is in the location of the rotation. RFC 3339 is "
-            "accepted too. Where overrides overlap, the latest one applies.",
+            "A time such as \"2030-01-31 18:00\" is in the location of the rotation. "
+            "Where overrides overlap, the latest one applies.",
     .examples = "% oncall override second --comment='Covering until the hand-over'\n"
                 "% oncall override third --start='2030-01-31 18:00' --end='2030-02-01 09:00'",
 };
