@@ -252,3 +252,21 @@ def test_plain_files_of_an_earlier_version_are_taken_over(fleet):
     assert "No file changes." in fleet.deploy(B)
     assert fleet.on(B, "find /etc/tocsin/* -type f") == "/etc/tocsin/flags.started\n"
     assert fleet.pid(B) == pid
+
+
+def test_change_of_the_member_on_duty_needs_force(fleet):
+    def set_member(name):
+        fleet.edit("config/tocsin.yml", r"receivers: \[\w+\]", f"receivers: [{name}]")
+
+    rotation = "{start: 2027-01-11 09:00, every: 1w, receivers: [team]}"
+    added = f"- {{name: oncall, rotation: {rotation}}}\n- name: other\n"
+    fleet.edit("config/tocsin.yml", r"\Z", added)
+    assert "On duty for oncall" in fleet.deploy()
+
+    before = fleet.installed(A)
+    set_member("other")
+    output = fleet.deploy(code=1)
+    assert re.search("current +team\\s+new +other", output) and "--force" in output, output
+    assert fleet.installed(A) == before
+    assert "On duty for oncall" in fleet.deploy("--force")
+    assert fleet.installed(A) != before

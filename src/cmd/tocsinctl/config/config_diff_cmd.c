@@ -1,12 +1,14 @@
 /* The subcommand `config diff`. It compares a file with the running configuration in two ways. This
  * file lists the server's current alerts that would be treated differently. config_changes.c lists
- * the settings that differ, which also covers alerts that are not firing now.
+ * the settings that differ, which also covers alerts that are not firing now. duty_changes.c adds
+ * the effect on rotations.
  *
  * The client knows the running routes only from their dump, which omits empty values. The proposed
  * configuration is dumped and loaded again as well, so that equal files give equal results. */
 #include "cmd/tocsinctl/alert/alerts_int.h"
 #include "cmd/tocsinctl/config/config_changes_int.h"
 #include "cmd/tocsinctl/config/config_int.h"
+#include "cmd/tocsinctl/config/duty_changes_int.h"
 #include "cmd/tocsinctl/config/routing_int.h"
 #include "cmd/tocsinctl/silence/silences_int.h"
 
@@ -25,11 +27,15 @@
 
 struct diff_flags {
     struct str extensions_file, input_file;
+    bool only_duty;
 };
 
 static const struct flag config_diff_flags[] = {
     CTL_FLAG(EXISTING_FILE, struct diff_flags, extensions_file, "config.extensions-file", 0, NULL,
              "Extensions file that you plan to load. The default is that of the server."),
+    CTL_FLAG(BOOL, struct diff_flags, only_duty, "only-duty", 0, "false",
+             "Compare only the rotations, and exit with 1 only if a present shift moves or an "
+             "override stops applying."),
     EXPAND_ENV_FLAG,
 };
 static const struct command_arg config_diff_args[] = {
@@ -59,6 +65,7 @@ struct diff {
     struct str running_version;
     struct side sides[SIDES];
     struct config_changes changes;
+    struct duty_changes duty;
     int64_t now_s;
 
     size_t alerts_count;
@@ -311,6 +318,7 @@ static void print_json(struct ctl *ctl, const struct diff *diff)
     }
     jw_array_end(&writer);
     config_changes_write_json(&writer, &diff->changes);
+    duty_changes_write_json(&writer, &diff->duty);
     jw_object_end(&writer);
     buf_byte(&ctl->out, '\n');
 }
@@ -350,6 +358,7 @@ static void print_text(struct ctl *ctl, struct diff *diff)
     buf_printf(&ctl->out, "%zu of %zu alerts would be routed differently.\n",
                diff->differences_count, diff->alerts_count);
     config_changes_print(ctl, &diff->changes);
+    duty_changes_print(ctl, &diff->duty);
 
     struct difference *differences = diff->differences;
     mem_sort(differences, diff->differences_count, sizeof *differences, by_treatment);
@@ -366,7 +375,8 @@ static void print_text(struct ctl *ctl, struct diff *diff)
 static int compare_and_print(struct ctl *ctl, struct diff *diff)
 {
     diff->now_s = clock_wall().s;
-    if (!open_sides(ctl, diff) || !compare_alerts(ctl, diff))
+    if (!open_sides(ctl, diff) || !compare_alerts(ctl, diff) ||
+        !duty_changes_find(ctl, diff->dumps, wire_time_to_ms(clock_wall()), &diff->duty))
         return EXIT_ERROR;
 
     if (str_eq(ctl->flags.output, STR("json")))
@@ -375,6 +385,25 @@ static int compare_and_print(struct ctl *ctl, struct diff *diff)
         print_text(ctl, diff);
     warn_about_silences(ctl, diff);
     return diff->differences_count || diff->changes.n ? EXIT_DIFFERS : EXIT_SAME;
+}
+
+static int compare_only_duty(struct ctl *ctl, struct diff *diff)
+{
+    if (!duty_changes_find(ctl, diff->dumps, wire_time_to_ms(clock_wall()), &diff->duty))
+        return EXIT_ERROR;
+
+    if (str_eq(ctl->flags.output, STR("json"))) {
+        struct json_writer writer;
+        json_writer_init(&writer, &ctl->out);
+        jw_object(&writer);
+        duty_changes_write_json(&writer, &diff->duty);
+        jw_object_end(&writer);
+        buf_byte(&ctl->out, '\n');
+    } else {
+        ctl->wraps_output = true;
+        duty_changes_print(ctl, &diff->duty);
+    }
+    return diff->duty.is_disruptive ? EXIT_DIFFERS : EXIT_SAME;
 }
 
 static void diff_deinit(struct diff *diff)
@@ -390,7 +419,9 @@ static int run_config_diff(struct ctl *ctl)
 {
     const struct diff_flags *flags = ctl->command_flags;
     struct diff diff = { 0 };
-    const int code = load_configs(ctl, flags, &diff) ? compare_and_print(ctl, &diff) : EXIT_ERROR;
+    int code = EXIT_ERROR;
+    if (load_configs(ctl, flags, &diff))
+        code = flags->only_duty ? compare_only_duty(ctl, &diff) : compare_and_print(ctl, &diff);
     diff_deinit(&diff);
     config_release(diff.proposed);
     return code;
@@ -405,7 +436,8 @@ const struct command config_diff_command = {
     ARGS(config_diff_args),
     .help = "Show how a new file would change notifications.\n\n"
             "The command lists the current alerts that would be treated differently, the changes "
-            "to routes, receivers, inhibition, time intervals and heartbeats, and anything that it "
+            "to routes, receivers, inhibition, time intervals, heartbeats and duty, and anything "
+            "that it "
             "could not compare, such as secrets. It exits with 0 if it finds no difference, 1 if "
             "it finds one, and 2 after an error.",
     .examples = "% config diff tocsin.new.yml",
