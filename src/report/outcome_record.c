@@ -121,20 +121,33 @@ static enum outcome_reason weight_of(const struct incident_delivery *delivery)
     return delivery->reason == REASON_TIME_INTERVAL ? REASON_DISCARDED : delivery->reason;
 }
 
-const struct incident_delivery *incident_deciding(const struct incident_record *record,
-                                                  struct str receiver)
+const struct incident_delivery *incident_deciding_among(const struct incident_record *record,
+                                                        incident_delivery_test *counts,
+                                                        const void *arg)
 {
     const struct incident_delivery *best = NULL;
     for (size_t i = 0; i < record->deliveries_count; i++) {
         const struct incident_delivery *delivery = &record->deliveries[i];
-        if (delivery->reason == REASON_NOT_DUE ||
-            (receiver.n && !str_eq(receiver, destination_receiver(delivery->to->integration))))
+        if (delivery->reason == REASON_NOT_DUE || !counts(arg, record, delivery))
             continue;
         if (!best || weight_of(delivery) > weight_of(best) ||
             (delivery->notified_at && delivery->notified_at < best->notified_at))
             best = delivery;
     }
     return best;
+}
+
+static bool is_to_receiver(const void *arg, const struct incident_record *,
+                           const struct incident_delivery *delivery)
+{
+    const struct str *receiver = arg;
+    return receiver->n == 0 || str_eq(*receiver, destination_receiver(delivery->to->integration));
+}
+
+const struct incident_delivery *incident_deciding(const struct incident_record *record,
+                                                  struct str receiver)
+{
+    return incident_deciding_among(record, is_to_receiver, &receiver);
 }
 
 wall_ms incident_notified_at(const struct incident_record *record)
@@ -253,10 +266,16 @@ void incident_to_events(const struct incident_record *record, wall_ms now, histo
     write_time(&list, now, record->reported_at);
     write_time(&list, now, record->ended_at);
 
+    /* A member's derivation does not name its rotation, so the receivers of the routes are stored
+     * with it, even if they have no outcome. */
+    bool has_member = false;
+    for (size_t i = 0; i < record->deliveries_count; i++)
+        has_member |= str_starts(record->deliveries[i].to->derivation, DERIVATION_OF_MEMBER);
+
     const size_t header_bytes = list.n;
     for (size_t i = 0; i < record->deliveries_count; i++) {
         const struct incident_delivery *delivery = &record->deliveries[i];
-        if (delivery->reason != REASON_NOT_DUE) {
+        if (delivery->reason != REASON_NOT_DUE || (has_member && delivery->to->derivation.n == 0)) {
             write_text(&list, delivery->to->integration);
             write_text(&list, delivery->to->derivation);
             uvarint_write(&list, delivery->reason);

@@ -60,6 +60,9 @@ enum outcome_gap { GAP_NONE, GAP_INTERRUPTED, GAP_BEFORE_RECORDS, GAP_IN_PROGRES
 /* Returns a clause that explains a gap other than GAP_NONE. */
 const char *outcome_gap_text(enum outcome_gap gap);
 
+/* How the part of a derivation begins that leads from a rotation to one of its members. */
+#define DERIVATION_OF_MEMBER STR("/rotation{to=\"")
+
 struct destination_name {
     struct str integration; /* Such as "pager/webhook[0]", or "pager/none[0]" if there is none. */
     struct str derivation;  /* See route_derivation_of_key(). */
@@ -121,6 +124,13 @@ struct incident_delivery *incident_find(const struct incident_record *record,
  * none. */
 const struct incident_delivery *incident_deciding(const struct incident_record *record,
                                                   struct str receiver);
+
+/* Like incident_deciding(), for the deliveries that pass a test. */
+typedef bool incident_delivery_test(const void *arg, const struct incident_record *record,
+                                    const struct incident_delivery *delivery);
+const struct incident_delivery *incident_deciding_among(const struct incident_record *record,
+                                                        incident_delivery_test *counts,
+                                                        const void *arg);
 
 /* Returns the time of the incident's first notification, or 0. */
 wall_ms incident_notified_at(const struct incident_record *record);

@@ -18,6 +18,7 @@
 #include "alert/naming.h"
 #include "api/alertmanager/deliveries_int.h"
 #include "api/alertmanager/events_int.h"
+#include "api/alertmanager/receiver_selector.h"
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "base/num.h"
@@ -67,7 +68,7 @@ struct history_request {
 
     struct matchers filters;
     struct str search;
-    struct str receiver; /* Empty for all receivers. */
+    struct receiver_selector receiver;
     wall_ms from, to;
     unsigned outcomes; /* A bit for each of outcome_names, or 0 for all. */
     bool only_failed;
@@ -224,7 +225,8 @@ static void add_rows(struct history_request *request, const struct incident_reco
     struct selected_alert *alert = select_alert(request, latest->fp);
     wall_ms next_began_at = INT64_MAX;
     for (const struct incident_record *record = latest; record; record = record->older) {
-        const struct incident_delivery *deciding = incident_deciding(record, request->receiver);
+        const struct incident_delivery *deciding =
+            receiver_selector_deciding(&request->receiver, record);
         const wall_ms began_at = deciding ? incident_shown_start(record, deciding) : 0;
         if (deciding && began_at <= request->to && open_until(record) >= request->from &&
             has_words(request, alert, record, next_began_at)) {
@@ -309,8 +311,7 @@ static bool attempts_match(const struct history_request *request, const struct r
     bool has_failed = false, was_notified = false;
     for (size_t i = 0; i < row->record->deliveries_count; i++) {
         const struct incident_delivery *delivery = &row->record->deliveries[i];
-        if (request->receiver.n &&
-            !str_eq(request->receiver, destination_receiver(delivery->to->integration)))
+        if (!receiver_selector_has_delivery(&request->receiver, row->record, delivery))
             continue;
         const struct last_attempt last =
             row->attempts ? row->attempts[i] : (struct last_attempt){ 0 };
@@ -505,6 +506,7 @@ static void on_alerts(struct api_op *op)
         return;
 
     request->current = op->view;
+    receiver_selector_bind(&request->receiver, request->arena, op->view);
     const size_t count = op->view ? op->view->alerts_count : 0;
     uint64_t *hashes = arena_alloc_array(request->arena, count, sizeof *hashes);
     for (size_t i = 0; i < count && !api_cancelled(request->call); i++) {
@@ -571,7 +573,7 @@ void api_get_history(struct api_call *call)
     struct history_request *request = ARENA_NEW(call->req->arena, struct history_request);
     request->call = call;
     request->arena = call->req->arena;
-    request->receiver = http_param_get(&call->params, STR("receiver"));
+    request->receiver.name = http_param_get(&call->params, STR("receiver"));
     request->only_failed = api_param_bool(call, STR("failed"), /*fallback=*/false);
     request->search = http_param_get(&call->params, STR("search"));
     request->limit = LIMIT_DEFAULT;

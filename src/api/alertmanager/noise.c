@@ -152,6 +152,7 @@ static void on_alerts(struct api_op *op)
     if (!api_op_ok(op, 503, noise_end))
         return;
     request->current = op->view;
+    receiver_selector_bind(&request->query.receiver, op->arena, op->view);
 
     const size_t count = op->view ? op->view->alerts_count : 0;
     uint64_t *hashes = arena_alloc_array(op->arena, count, sizeof *hashes);
@@ -221,7 +222,7 @@ static bool read_sizes(struct api_call *call, struct noise_request *request)
 void api_get_noise(struct api_call *call)
 {
     struct noise_request *request = ARENA_NEW(call->req->arena, struct noise_request);
-    request->query.receiver = http_param_get(&call->params, STR("receiver"));
+    request->query.receiver.name = http_param_get(&call->params, STR("receiver"));
     request->query.sort = NOISE_NOTIFICATIONS;
     if (!read_period(call, request) || !read_sort(call, &request->query.sort) ||
         !read_sizes(call, request) || !api_param_filter(call, &request->query.filters))

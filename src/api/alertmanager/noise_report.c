@@ -287,10 +287,10 @@ static struct firing_span take_firings(struct alert_track *alert,
  * of the incidents that were routed to it. Returns the delay, or -1. */
 static int64_t count_incident(const struct replay *replay, struct tally *tally,
                               const struct incident_record *record, struct firing_span firings,
-                              struct str receiver)
+                              const struct receiver_selector *receiver)
 {
-    const struct incident_delivery *deciding = incident_deciding(record, receiver);
-    if (deciding && receiver.n)
+    const struct incident_delivery *deciding = receiver_selector_deciding(receiver, record);
+    if (deciding && receiver->name.n)
         for (const struct firing *f = firings.newest; f != firings.end; f = f->older)
             count_firing(replay, tally, f);
 
@@ -302,12 +302,13 @@ static int64_t count_incident(const struct replay *replay, struct tally *tally,
 }
 
 /* Returns the row of a delivery's receiver, or NULL if the query excludes it. */
-static struct tally *receiver_of(struct replay *replay, const struct incident_delivery *delivery)
+static struct tally *receiver_of(struct replay *replay, const struct incident_record *record,
+                                 const struct incident_delivery *delivery)
 {
-    const struct str name = destination_receiver(delivery->to->integration);
-    if (replay->query->receiver.n && !str_eq(replay->query->receiver, name))
+    if (delivery->reason == REASON_NOT_DUE ||
+        !receiver_selector_has_delivery(&replay->query->receiver, record, delivery))
         return NULL;
-    return tally_get(replay, &replay->receivers, name);
+    return tally_get(replay, &replay->receivers, destination_receiver(delivery->to->integration));
 }
 
 static void replay_record(struct replay *replay, const struct incident_record *record)
@@ -318,9 +319,9 @@ static void replay_record(struct replay *replay, const struct incident_record *r
 
     const struct firing_span firings = take_firings(alert, record);
     if (alert)
-        count_incident(replay, alert->name, record, firings, replay->query->receiver);
+        count_incident(replay, alert->name, record, firings, &replay->query->receiver);
     const int64_t delay_ms =
-        count_incident(replay, &replay->total, record, firings, replay->query->receiver);
+        count_incident(replay, &replay->total, record, firings, &replay->query->receiver);
     if (delay_ms >= 0) {
         ARENA_RESERVE(replay->arena, replay->delays_ms, replay->delays_capacity,
                       replay->delays_count + 1);
@@ -328,10 +329,11 @@ static void replay_record(struct replay *replay, const struct incident_record *r
     }
 
     for (size_t i = 0; i < record->deliveries_count; i++) {
-        struct tally *receiver = receiver_of(replay, &record->deliveries[i]);
+        struct tally *receiver = receiver_of(replay, record, &record->deliveries[i]);
         if (receiver && receiver->last_event != replay->event_number) {
             receiver->last_event = replay->event_number;
-            count_incident(replay, receiver, record, firings, receiver->row.name);
+            count_incident(replay, receiver, record, firings,
+                           &(struct receiver_selector){ .name = receiver->row.name });
         }
     }
 }
@@ -364,7 +366,7 @@ static bool filters_apply_to(const struct matchers *filters, struct labels group
 static void replay_notification(struct replay *replay, const struct history_event *event)
 {
     const struct str receiver_name = destination_receiver(event->receiver);
-    if (replay->query->receiver.n && !str_eq(replay->query->receiver, receiver_name))
+    if (!receiver_selector_has_event(&replay->query->receiver, event))
         return;
     struct tally *receiver = tally_get(replay, &replay->receivers, receiver_name);
 
@@ -431,7 +433,7 @@ static void replay_ack(struct replay *replay, const struct history_event *event)
 
         for (size_t k = 0; in_period(replay, event->at) && k < record->deliveries_count; k++) {
             const struct incident_delivery *delivery = &record->deliveries[k];
-            struct tally *receiver = receiver_of(replay, delivery);
+            struct tally *receiver = receiver_of(replay, record, delivery);
             if (!receiver || !delivery->notified_at || delivery->notified_at > event->at)
                 continue;
             const int64_t delay_ms = event->at - delivery->notified_at;
@@ -582,7 +584,7 @@ struct noise_report noise_report_compute(const struct api_op *op, const struct n
     }
 
     /* Only a record says to which receivers a firing was routed. */
-    if (!query->receiver.n)
+    if (!query->receiver.name.n)
         count_firings(&replay);
 
     struct noise_report report = {

@@ -7,6 +7,7 @@
 #ifndef TOCSIN_API_ALERTMANAGER_NOISE_REPORT_H
 #define TOCSIN_API_ALERTMANAGER_NOISE_REPORT_H
 
+#include "api/alertmanager/receiver_selector.h"
 #include "api/alertmanager/v2.h"
 
 /* An alert flaps if it fires again at most this long after it ended. */
@@ -27,7 +28,7 @@ struct noise_query {
     wall_ms from, to;       /* Both are inclusive. */
     wall_ms requested_from; /* It is earlier than `from` if the history begins later. */
     struct matchers filters;
-    struct str receiver; /* An empty name selects all receivers. */
+    struct receiver_selector receiver;
     enum noise_figure sort;
     size_t limit; /* The most rows of each table. */
 
