@@ -22,16 +22,34 @@ struct test_request {
 MUST_CHECK bool test_request_parse(struct arena *arena, struct str body,
                                    struct test_request *request, struct err *err);
 
-/* Returns a notification with the request's alert, grouped as a route to its receiver would. It
- * copies its inputs, and the caller releases it. It may be called on any thread. */
+/* One integration of the tested receiver, or of its member on duty. */
+struct test_part {
+    const struct notify_receiver *receiver;
+    const struct notify_integration *integration;
+    struct test_report report;
+};
+
+struct test_plan {
+    struct str member; /* Empty if the receiver has no rotation. */
+    struct test_part *parts;
+    size_t parts_count;
+    bool is_restricted; /* The client may see only whether each part has succeeded. */
+};
+
+/* Returns a plan with the integrations of a receiver and of `member`, which may be empty. The parts
+ * are in the arena, and point into `receivers`. The caller prepares their reports. */
+struct test_plan test_plan_make(struct arena *arena, const struct notify_receivers *receivers,
+                                struct str receiver, struct str member);
+
+/* Returns a notification for `receiver` with the request's alert, grouped as a route to the
+ * request's receiver would. It copies its inputs, and the caller releases it. It may be called on
+ * any thread. */
 struct notification *test_request_notification(const struct test_request *request,
-                                               const struct route_tree *routes,
+                                               struct str receiver, const struct route_tree *routes,
                                                struct str external_url, struct wire_time now);
 
-/* Writes the response from the finished reports, one for each integration of the receiver. It may
- * be called on any thread. */
-void test_response_write(struct json_writer *writer, const struct notify_receiver *receiver,
-                         const struct test_report *reports);
+/* Writes the response from the finished reports. It may be called on any thread. */
+void test_response_write(struct json_writer *writer, const struct test_plan *plan);
 
 /* Returns whether the server sends test notifications, instead of only rendering them. */
 struct api_call;

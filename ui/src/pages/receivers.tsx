@@ -18,6 +18,7 @@ addStyles(styles);
 interface Integration {
   name: string;
   result: "rendered" | "sent" | "failed";
+  member?: string; // the integration is that of this member on duty
   sendResolved: boolean;
   error?: string;
   templateError?: string;
@@ -234,7 +235,7 @@ function Report({
     <section class="card trial-report">
       <div class="head">
         <h2>{serviceName(name)}</h2>
-        <span class="dim">of {receiver}</span>
+        <span class="dim">of {integration.member ?? receiver}</span>
         <span class={result === "failed" ? "severity as-of critical" : "severity as-of"}>
           {RESULTS[result]}
         </span>

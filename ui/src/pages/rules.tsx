@@ -220,8 +220,8 @@ function MissingData({ rule, session }: { rule: Rule; session: Session }) {
     <>
       {listed.map(({ labels, since, heldUntil }) => (
         <div class="warn selectors">
-          <code>{alertText(labels)}</code> has had no data since <Time at={since} />, because a scrape
-          failed.{" "}
+          <code>{alertText(labels)}</code> has had no data since <Time at={since} />, because a
+          scrape failed.{" "}
           {heldUntil && (
             <>
               The alert is held until <Time at={heldUntil} />.{" "}

@@ -12,8 +12,8 @@
 #include <limits.h>
 #include <unistd.h>
 
-/* Marks the receiver as used, so that it is compiled even if no route leads to it yet. Sets
- * ctl->err if it does not exist. */
+/* Marks the receiver and its members as used, so that they are compiled even if no route leads to
+ * them yet. Sets ctl->err if it does not exist. */
 static bool select_receiver(struct ctl *ctl, struct config *config, struct str name)
 {
     if (!config->alertmanager->route)
@@ -24,7 +24,7 @@ static bool select_receiver(struct ctl *ctl, struct config *config, struct str n
     for (size_t i = 0; i < config->alertmanager->receivers_count; i++) {
         names[i] = config->alertmanager->receivers[i].name;
         if (str_eq(names[i], name)) {
-            config->alertmanager->receivers[i].used = true;
+            config_mark_receiver_used(config, name);
             return true;
         }
     }
@@ -70,47 +70,45 @@ static void on_report(struct test_report *report)
         loop_stop(progress->loop);
 }
 
-/* Makes one attempt for each integration, and returns their reports when all have ended. */
-static struct test_report *run_attempts(struct ctl *ctl, struct compiled_config *compiled,
-                                        const struct notify_receiver *receiver,
-                                        const struct test_request *request)
+/* Makes one attempt for each part, and returns when all have ended. */
+static void run_attempts(struct ctl *ctl, struct compiled_config *compiled,
+                         const struct test_plan *plan, const struct test_request *request)
 {
-    struct progress progress = { .loop = loop_new("ctl"), .unfinished = receiver->n };
+    struct progress progress = { .loop = loop_new("ctl"), .unfinished = plan->parts_count };
     const struct notify_io_options options = { .user_agent =
                                                    STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
                                                .env = env_of };
     struct notify_io *io = notify_io_new(progress.loop, &options);
-    struct notification *notification = test_request_notification(
-        request, compiled->routes, compiled->receivers.external_url, clock_wall());
-    notification_draw_nonce(notification);
 
     mono_ms deadline = { INT64_MAX };
     if (ctl->flags.timeout_ns > 0)
         deadline = mono_add(clock_mono(), ctl->flags.timeout_ns / CTL_NS_PER_MS);
 
-    struct test_report *reports = arena_alloc_array(ctl->arena, receiver->n, sizeof *reports);
-    for (size_t i = 0; i < receiver->n; i++) {
-        reports[i] = (struct test_report){
+    for (size_t i = 0; i < plan->parts_count; i++) {
+        struct test_part *part = &plan->parts[i];
+        part->report = (struct test_report){
             .arena = ctl->arena, .preview = !request->send, .done = on_report, .arg = &progress
         };
+        struct notification *notification =
+            test_request_notification(request, part->receiver->name, compiled->routes,
+                                      compiled->receivers.external_url, clock_wall());
+        notification_draw_nonce(notification);
         const struct notify_attempt attempt = {
             .id = i + 1,
-            .notification = notification_retain(notification),
+            .notification = notification,
             .receivers = notify_receivers_retain(&compiled->receivers),
-            .receiver = receiver,
-            .integration = &receiver->v[i],
+            .receiver = part->receiver,
+            .integration = part->integration,
             .deadline = deadline,
             .number = 1,
         };
-        notify_io_attempt(io, &attempt, &reports[i]);
+        notify_io_attempt(io, &attempt, &part->report);
     }
     if (progress.unfinished > 0)
         loop_run(progress.loop);
 
-    notification_release(notification);
     notify_io_free(io);
     loop_free(progress.loop);
-    return reports;
 }
 
 bool ctl_test_receiver_locally(struct ctl *ctl, const struct config_file_flags *files,
@@ -123,14 +121,21 @@ bool ctl_test_receiver_locally(struct ctl *ctl, const struct config_file_flags *
     if (!compiled)
         return false;
 
-    const struct notify_receiver *receiver = compiled->receivers.v;
-    while (!str_eq(receiver->name, request.receiver))
-        receiver++;
+    /* Only a server knows the overrides. */
+    const struct roster schedule = {
+        .rotation = config_receiver_find(compiled->config, request.receiver)->rotation
+    };
+    const struct str member = schedule.rotation
+                                  ? roster_shift_at(&schedule, wire_time_to_ms(clock_wall())).member
+                                  : STR_EMPTY;
+    const struct test_plan plan =
+        test_plan_make(ctl->arena, &compiled->receivers, request.receiver, member);
+    run_attempts(ctl, compiled, &plan, &request);
 
     struct buf out = { 0 };
     struct json_writer writer;
     json_writer_init(&writer, &out);
-    test_response_write(&writer, receiver, run_attempts(ctl, compiled, receiver, &request));
+    test_response_write(&writer, &plan);
     buf_byte(&out, '\n');
     *response = arena_str_take(ctl->arena, &out);
     compiled_config_release(compiled);

@@ -187,6 +187,9 @@ static bool print_integration(struct ctl *ctl, const struct receiver_test_flags 
 {
     const struct str error = js_str(integration, "error");
     const struct str template_error = js_str(integration, "templateError");
+    const struct str member = js_str(integration, "member");
+    if (member.n)
+        buf_printf(&ctl->out, "%.*s/", STR_ARG(ctl_one_line(ctl->arena, member)));
     buf_printf(&ctl->out, "%.*s: %.*s\n", STR_ARG(js_str(integration, "name")),
                STR_ARG(js_str(integration, "result")));
     print_text(&ctl->out, STR("Error"), error);
@@ -231,8 +234,9 @@ static int run_receiver_test(struct ctl *ctl)
     struct str body;
 
     /* A config.file among the defaults of amtool must not replace the test of a server. */
-    if (command_line_given(ctl->line, STR("config.file")) || flags->files.extensions_file.n ||
-        ctl->flags.urls.n == 0) {
+    const bool is_local = command_line_given(ctl->line, STR("config.file")) ||
+                          flags->files.extensions_file.n || ctl->flags.urls.n == 0;
+    if (is_local) {
         if (!ctl_test_receiver_locally(ctl, &flags->files, flags->external_url, request_body,
                                        &body))
             return ctl_fail(ctl);
@@ -251,6 +255,11 @@ static int run_receiver_test(struct ctl *ctl)
 
     const json_t *integrations = js_at(report, "integrations");
     const size_t count = json_array_size(integrations);
+    const struct str on_duty = ctl_one_line(ctl->arena, js_str(report, "onDuty"));
+    if (on_duty.n)
+        buf_printf(&ctl->out, "%.*s is on duty%s.\n\n", STR_ARG(on_duty),
+                   is_local ? ", unless the server has an override" : "");
+
     size_t failed = 0;
     for (size_t i = 0; i < count; i++) {
         buf_c(&ctl->out, i > 0 ? "\n" : "");
@@ -279,9 +288,11 @@ static const struct command receiver_test_command = {
     ARGS(receiver_test_args),
     .help = "Preview or send a test notification.\n\n"
             "The command renders a notification with one made-up alert for each integration of the "
-            "receiver. With --send it makes one attempt to deliver each and reports the responses. "
+            "receiver and of its member on duty. With --send it makes one attempt to deliver each "
+            "and reports the responses. "
             "Secrets are redacted. Without --config.file, the server does this, which needs the "
-            "admin role. The exit code is 1 if an integration or a template fails.",
+            "admin role, or the silence role for a member of a rotation. The exit code is 1 if an "
+            "integration or a template fails.",
     .examples = "% receiver test on-call severity=critical\n"
                 "% receiver test on-call --config.file=alertmanager.yml --send",
 };
