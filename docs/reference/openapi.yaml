@@ -304,11 +304,16 @@ paths:
     get:
       summary: Show who is on duty in each rotation.
       parameters:
-      - {name: time, in: query, description: The default is now., schema: {$ref: "#/components/schemas/Time"}}
+      - {name: time, in: query, description: A time as for an override. The default is now., schema: {type: string}}
+      - {name: receiver, in: query, description: Selects one rotation., schema: {type: string}}
+      - {name: member, in: query, description: "Selects the rotations of a member, and in iCalendar its shifts.", schema: {type: string}}
+      - {name: format, in: query, schema: {type: string, enum: [json, ics], default: json}}
       responses:
         "200":
           description: The rotations. Times have the offset of their location.
           content:
+            text/calendar:
+              schema: {type: string, description: "The shifts of one year, and at most 1,000 of each rotation."}
             application/json:
               schema:
                 type: array
@@ -348,11 +353,13 @@ paths:
                           createdBy: {type: string}
                           comment: {type: string}
                           ignored: {type: boolean, description: Present if the receiver is no longer a member.}
+                          alsoOnDutyFor: {type: string, description: A rotation of the same escalation that has this member on duty meanwhile.}
         "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
   /oncall/overrides:
     post:
       summary: Give a period of a rotation to one of its members.
-      description: A time is in RFC 3339, or has the form 2030-01-31 18:00 and is in the rotation's location.
+      description: A time is in RFC 3339 or Unix seconds, or has the form 2030-01-31 18:00 and is in the rotation's location.
       parameters:
       - {name: requestId, in: query, description: A random text. Requests with the same one and the same body create one override., schema: {type: string}}
       requestBody:
@@ -365,7 +372,7 @@ paths:
               properties:
                 receiver: {type: string, description: The receiver that has the rotation.}
                 member: {type: string}
-                startsAt: {type: string, description: The default and the earliest start is now.}
+                startsAt: {type: string, description: "The default is now. An earlier time, up to three weeks before the current shift, means now."}
                 endsAt: {type: string, description: The default is the next scheduled hand-over after the start.}
                 createdBy: {type: string, description: Required unless the client is authenticated.}
                 comment: {type: string}
@@ -668,7 +675,8 @@ paths:
     post:
       summary: Preview or send a test notification.
       description: >-
-        Requires the admin role. Without roles, sending requires `--web.enable-admin-api`. The body may have up to 64 KiB.
+        A rotation includes its member on duty. Without the admin role, the receiver must be a member, the alert must be the default,
+        and `fields` and `requests` are empty. Without roles, sending requires `--web.enable-admin-api`. The body may have up to 64 KiB.
         Secrets in the response are redacted.
       requestBody:
         required: true
@@ -692,6 +700,7 @@ paths:
                 type: object
                 required: [integrations]
                 properties:
+                  onDuty: {type: string}
                   integrations:
                     type: array
                     items:
@@ -699,6 +708,7 @@ paths:
                       required: [name, sendResolved, result, fields, requests]
                       properties:
                         name: {type: string}
+                        member: {type: string, description: Present if the integration is that of the member on duty.}
                         sendResolved: {type: boolean}
                         result: {type: string, enum: [rendered, sent, failed]}
                         error: {type: string}
