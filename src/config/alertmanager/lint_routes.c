@@ -344,8 +344,9 @@ static const char *paging_service(const struct config *config, struct str name)
     return receiver && receiver->kinds[RECEIVER_OPSGENIE].n > 0 ? "Opsgenie" : NULL;
 }
 
-/* Reports the first of the steps that follows a paging service. `receiver` is that of the route. */
-static void check_steps_behind_pager(const struct linter *linter, uint32_t line,
+/* Reports the first of the steps that follows a paging service. `receiver` is that of the route.
+ * Returns false if there is one. */
+static bool check_steps_behind_pager(const struct linter *linter, uint32_t line,
                                      struct str receiver, const struct route_config *steps)
 {
     for (size_t i = 0; i < steps->escalation_count; i++) {
@@ -356,10 +357,11 @@ static void check_steps_behind_pager(const struct linter *linter, uint32_t line,
                 "escalation step %zu follows receiver %s, but an acknowledgement in %s does "
                 "not stop it",
                 i + 1, bind_quote(receiver).text, service);
-            return;
+            return false;
         }
         receiver = steps->escalation[i].receiver;
     }
+    return true;
 }
 
 /* ---- Routes ---- */
@@ -413,14 +415,14 @@ static void check_route(struct checker *checker, const struct route_config *rout
     }
     const struct route_config *steps = route_config_steps(
         route, inherited.steps, config_integrations_count(linter->config, inherited.receiver));
-    check_steps_behind_pager(linter, route->line, inherited.receiver, steps);
-    if (steps->escalation_count > 0 && route->receiver.n > 0 &&
+    if (check_steps_behind_pager(linter, route->line, inherited.receiver, steps) &&
+        steps->escalation_count > 0 && route->receiver.n > 0 &&
         !str_eq(route->receiver, inherited.steps_receiver))
         lint_report(
             linter, route->line,
             "move the steps to that receiver, or give this route its own escalation, such as []",
             "alerts for receiver %s escalate to %s, because the route inherits the steps "
-            "that line %u sets for receiver %s",
+            "of the route at line %u, whose receiver is %s",
             bind_quote(route->receiver).text, bind_quote(steps->escalation[0].receiver).text,
             steps->line, bind_quote(inherited.steps_receiver).text);
     if (route->escalation != config_receiver_find(linter->config, inherited.receiver)->escalation)
