@@ -28,7 +28,9 @@ static bool is_member_key(struct str key, struct str owner)
     if (!str_starts(key, owner))
         return false;
     const struct str rest = str_from(key, owner.n);
-    return str_starts(rest, DERIVATION_OF_MEMBER) && !str_contains(rest, STR("}/fallback{from=\""));
+    return str_starts(rest, DERIVATION_OF_MEMBER) &&
+           !str_contains(rest, STR("}/fallback{from=\"")) &&
+           !str_contains(rest, STR("}/escalation{to=\""));
 }
 
 /* Returns true if a configured route of the incident has this receiver. A record of an earlier
