@@ -62,7 +62,8 @@ def schema_of(document):
     """Returns the name of the schema, or None if the document is another kind of file."""
     if not isinstance(document, dict):
         return None
-    if "route" not in document and any("escalation" in r for r in document.get("receivers", [])):
+    keys = {key for receiver in document.get("receivers", []) for key in receiver}
+    if "route" not in document and "escalation" in keys and "webhook_configs" not in keys:
         return "extensions"
     return next((name for key, name in SCHEMA_OF_KEY.items() if key in document), None)
 
