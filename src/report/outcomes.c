@@ -100,11 +100,20 @@ static void add_evidence(struct reporter *reporter, struct incident_record *reco
     if (!reporter->history || (reason < REASON_FAILED && error.n == 0))
         return;
 
-    struct incident_delivery written = *delivery;
+    struct incident_delivery written[8] = { *delivery };
     struct incident_record part = *record;
-    written.error = arena_str(&reporter->outcomes.scratch, utf8_prefix(error, ERROR_RUNES_MAX)).p;
-    part.deliveries = &written;
+    written[0].error =
+        arena_str(&reporter->outcomes.scratch, utf8_prefix(error, ERROR_RUNES_MAX)).p;
+    part.deliveries = written;
     part.deliveries_count = 1;
+
+    /* The configured routes identify the rotation of a member. They get no outcome here. */
+    const bool is_member = str_starts(delivery->to->derivation, DERIVATION_OF_MEMBER);
+    for (size_t i = 0; is_member && i < record->deliveries_count; i++)
+        if (record->deliveries[i].to->derivation.n == 0 &&
+            part.deliveries_count < ARRAY_LEN(written))
+            written[part.deliveries_count++].to = record->deliveries[i].to;
+
     part.gap = GAP_IN_PROGRESS;
     incident_add_to_history(reporter->history, max_i64(at, wire_time_to_ms(reporter->wall)), &part);
 }

@@ -91,8 +91,11 @@ def test_reports_count_a_member_only_for_the_rotation_that_paged():
     wait_for("the missed incident", lambda: incidents("oncall", "missed") == ["Lost"], deadline=60)
     check()
 
-    # After a restart, the records come from the history.
+    # Without the stored alerts, the records come from the history alone.
     server.stop()
+    for path in pathlib.Path(server.storage).iterdir():
+        if path.is_file() and not path.name.startswith("history"):
+            path.unlink()
     server.restart()
     server.wait_ready()
     check()
