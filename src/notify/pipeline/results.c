@@ -188,7 +188,9 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
     }
     observe_failure(delivery, result);
     notify_note_unconfirmed(call, delivery, is_permanent && !result->is_unanswered);
-    if (is_permanent && !delivery->decision.is_additional)
+
+    /* Telegram is retried after it has denied access, but its fallback must not wait for that. */
+    if ((is_permanent || result->reason == SEND_REASON_AUTH) && !delivery->decision.is_additional)
         notify_report_progress(flush, NOTIFY_PROGRESS_REJECTED);
 
     /* Reporting the failure lets a peer take over. A rate limit or a very slow failure is only
