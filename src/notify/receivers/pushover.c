@@ -94,6 +94,32 @@ static struct str render_priority(struct send_render *render, const struct pusho
     return STR_EMPTY;
 }
 
+static struct str styled_text(struct send_render *render)
+{
+    const struct pushover_config *config = render->attempt->config;
+    return send_styled_text(render, MESSAGE_PUSHOVER, config->title);
+}
+
+/* Returns the first link of the message. One that is too long would not work if it were cut. */
+static struct message_link styled_link(struct send_render *render)
+{
+    const struct message_link link = send_styled_message(render)->links[MESSAGE_LINK_PAGE];
+    const bool is_usable = link.url.n > 0 && link.url.n <= URL_RUNES_MAX;
+    return is_usable ? link : (struct message_link){ STR_EMPTY, STR_EMPTY };
+}
+
+static struct str styled_url(struct send_render *render)
+{
+    return styled_link(render).url;
+}
+
+static const struct styled_field styled_fields[] = {
+    { TEMPLATE("title"), send_styled_title },
+    { TEMPLATE("message"), styled_text },
+    { TEMPLATE("url"), styled_url },
+    { 0 },
+};
+
 /* Builds the URL. Fields are rendered in Alertmanager's order and written sorted by name, as Go's
  * url.Values does. */
 static struct str build_url(struct send_render *render, const struct pushover_config *config,
@@ -101,13 +127,18 @@ static struct str build_url(struct send_render *render, const struct pushover_co
 {
     struct str title =
         send_cut_runes(render->attempt, send_text(render, config->title), TITLE_RUNES_MAX, "title");
-    struct str message =
-        config->html ? send_html(render, config->message) : send_text(render, config->message);
+
+    /* The actionable text is not HTML. */
+    const bool is_html = config->html && !send_styled_field(render->attempt, config->message);
+    struct str message = is_html ? send_html(render, config->message)
+                                 : send_main_text(render, MESSAGE_PUSHOVER, config->message);
     message = str_trim(send_cut_runes(render->attempt, message, MESSAGE_RUNES_MAX, "message"));
     struct str link =
         send_cut_runes(render->attempt, send_text(render, config->url), URL_RUNES_MAX, "URL");
-    const struct str url_title = send_cut_runes(
-        render->attempt, send_text(render, config->url_title), URL_TITLE_RUNES_MAX, "URL title");
+    struct str url_title = send_cut_runes(render->attempt, send_text(render, config->url_title),
+                                          URL_TITLE_RUNES_MAX, "URL title");
+    if (url_title.n == 0 && send_styled_field(render->attempt, config->url))
+        url_title = styled_link(render).label;
     const struct str priority = render_priority(render, config);
     const bool is_emergency = str_eq(priority, STR("2"));
 
@@ -116,7 +147,7 @@ static struct str build_url(struct send_render *render, const struct pushover_co
     http_query_escape(&request_url, send_text(render, config->device));
     add_seconds(&request_url, "expire",
                 is_emergency ? min_i64(config->expire_ns, EXPIRE_NS_MAX) : config->expire_ns);
-    if (config->html)
+    if (is_html)
         http_form_add(&request_url, "html", STR("1"));
 
     /* Pushover rejects an empty message. */
@@ -190,6 +221,7 @@ const struct receiver_type pushover_type = {
     .bind =
         RECEIVER_TYPE(struct pushover_config, fields, .title = "pushover_configs", .check = check),
     .name = "pushover",
+    .styled_fields = styled_fields,
     .reads_success = true,
     .finish = receiver_finish_http,
     .step = step,

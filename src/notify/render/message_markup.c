@@ -49,6 +49,9 @@ static const struct syntax syntaxes[MESSAGE_FORMATS] = {
     /* The limit of the Publish action of Amazon SNS. */
     [MESSAGE_SMS] = { .size_max = 1600 },
 
+    /* Pushover counts characters, of which a text has at most as many as code units. */
+    [MESSAGE_PUSHOVER] = { .size_max = 1024, .unit = UNIT_UTF16 },
+
     /* The escapes are from Jira's "Text Formatting Notation Help". */
     [MESSAGE_JIRA] = { .size_max = 32767,
                        .unit = UNIT_UTF16,

@@ -17,6 +17,7 @@ enum message_format {
     MESSAGE_PLAIN, /* Plain text for an email or a webhook. */
     MESSAGE_EMAIL_HTML,
     MESSAGE_SMS,
+    MESSAGE_PUSHOVER,
     MESSAGE_JIRA, /* The wiki markup of version 2 of its API. */
     MESSAGE_OPSGENIE,
     MESSAGE_SLACK,
