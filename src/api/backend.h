@@ -40,6 +40,7 @@ enum api_op_type {
     API_ATTEMPTS,       /* attempts */
     API_TESTED,         /* tested */
     API_DELIVERIES,     /* deliveries, history */
+    API_ACK_LINK,       /* ack_link, silence */
     API_COLLECT,        /* Updates the gauges that require a scan of the state. */
     API_RELOAD,
 };
@@ -149,6 +150,32 @@ struct api_deliveries_op {
     size_t forecasts_count;
 };
 
+enum api_link_outcome {
+    API_LINK_UNKNOWN,  /* This replica cannot tell which alerts the link covers. */
+    API_LINK_OVER,     /* None of them is firing. */
+    API_LINK_FIRING,   /* The request only asked. */
+    API_LINK_STORED,   /* The request has acknowledged them. */
+    API_LINK_REPEATED, /* An earlier request with the link has. */
+    API_LINK_ENDED,    /* Likewise, and that acknowledgement has ended. */
+    API_LINK_TAKEN,    /* Other acknowledgements cover all of them. */
+};
+
+/* The inputs and results of API_ACK_LINK. */
+struct api_ack_link_op {
+    uint64_t entry; /* This and flushed_at are those of a verified struct ack_link_claim. */
+    wall_ms flushed_at;
+    bool acknowledges; /* Otherwise nothing changes. */
+
+    enum api_link_outcome outcome;
+    struct str receiver; /* Empty if it is unknown. */
+    struct str name;     /* The first alertname of the covered alerts, in alphabetical order. */
+    bool has_other_names;
+    size_t alerts_count;
+    size_t omitted_count; /* Those beyond the size of one acknowledgement. */
+    struct str responder; /* The author of the acknowledgement that ends first. */
+    struct wire_time expires_at;
+};
+
 /* This replica and all live or failed peers, sorted by name. */
 struct api_nodes {
     const struct api_node *v;
@@ -181,6 +208,7 @@ struct api_op {
     struct api_put_alerts_op put_alerts;
     struct api_silence_op silence;
     struct api_deliveries_op deliveries;
+    struct api_ack_link_op ack_link;
     struct str_list tested; /* The integrations that have accepted a test notification. */
 
     /* The results of the operations without inputs. */

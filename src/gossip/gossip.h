@@ -85,6 +85,11 @@ struct gossip_keyring;
  * invalid base64 or a file without keys. The error names the line. The caller owns the result. */
 MUST_CHECK struct gossip_keyring *gossip_keyring_parse(struct str file, struct err *err);
 
+/* Replaces *keys with the results of mac_derive_key() for all keys, the primary one first. */
+struct guarded;
+void gossip_keyring_derive(const struct gossip_keyring *keyring, struct str purpose,
+                           struct guarded *keys);
+
 /* Creates a keyring from 1 to 64 raw keys. Returns NULL and sets err if a key is unusable. */
 MUST_CHECK struct gossip_keyring *gossip_keyring_of(const struct str *keys, size_t count,
                                                     struct err *err);

@@ -6,6 +6,7 @@
 
 #include "base/base64.h"
 #include "base/crypto/aead.h"
+#include "base/crypto/mac.h"
 #include "base/mem.h"
 
 #define KEYS_MAX           64
@@ -78,6 +79,16 @@ out:
         buf_deinit(&raw[i]);
     }
     return keyring;
+}
+
+void gossip_keyring_derive(const struct gossip_keyring *keyring, struct str purpose,
+                           struct guarded *keys)
+{
+    uint8_t derived[KEYS_MAX][MAC_KEY_BYTES];
+    for (size_t i = 0; i < keyring->count; i++)
+        mac_derive_key(keyring->aeads[i], purpose, derived[i]);
+    guarded_set(keys, str_of((const char *)derived, keyring->count * MAC_KEY_BYTES));
+    crypto_wipe(derived, sizeof derived);
 }
 
 void gossip_keyring_free(struct gossip_keyring *keyring)

@@ -742,6 +742,18 @@ bool nflog_extend(struct nflog *log, struct wire_time now, const struct nflog_en
     return true;
 }
 
+bool nflog_next_key(const struct nflog *log, size_t *cursor, struct str *key)
+{
+    while (*cursor < log->slots_count) {
+        const struct stored_entry *stored = log->slots[(*cursor)++];
+        if (stored) {
+            *key = stored->key;
+            return true;
+        }
+    }
+    return false;
+}
+
 bool nflog_gc(struct nflog *log, struct wire_time now, size_t *cursor, size_t count_max)
 {
     for (size_t seen = 0; *cursor < log->slots_count && seen < count_max; seen++) {

@@ -120,6 +120,10 @@ MUST_CHECK bool nflog_query(struct nflog *log, struct arena *arena, struct str k
 MUST_CHECK bool nflog_read(struct nflog *log, struct arena *arena, struct str key,
                            struct nflog_entry *entry);
 
+/* Sets *key to the next key, in no particular order, and returns false at the end. *cursor starts
+ * at 0. The log may change between calls, which ends the life of the key. */
+[[nodiscard]] bool nflog_next_key(const struct nflog *log, size_t *cursor, struct str *key);
+
 /* Sets *timestamp to that of the entry for key, without allocating. Returns false if there is none.
  */
 MUST_CHECK bool nflog_timestamp(const struct nflog *log, struct str key,

@@ -91,7 +91,8 @@ struct notification {
     enum notify_reason reason;
     struct notification_origin origin;
     struct str external_url;
-    struct wire_time now;           /* Scheduled time of the flush. */
+    struct str ack_link;  /* A secret URL (ack_link.h) that the alert thread may add, or empty. */
+    struct wire_time now; /* Scheduled time of the flush. */
     const struct nflog_value *data; /* Receiver data of the log entry; may be empty. */
     size_t data_count;
 

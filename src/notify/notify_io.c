@@ -36,6 +36,7 @@
 #include "io/os/clock_io.h"
 #include "io/os/file_set.h"
 #include "io/smtp_client/smtp_client.h"
+#include "notify/ack_link.h"
 #include "notify/public_error.h"
 #include "notify/render/render_data.h"
 #include "notify/send.h"
@@ -382,14 +383,26 @@ static void report_result(struct active_attempt *attempt, enum send_outcome outc
     attempt->io->options.result(attempt->io->options.arg, &result);
 }
 
-/* Removes the values of environment variables from the errors of an attempt. */
-static void hide_variables(struct active_attempt *attempt, struct error_texts *error)
+/* Returns a text without the token of the notification's link, which a service may quote. */
+static struct str hide_ack_link(struct active_attempt *attempt, struct str text)
+{
+    const struct str link = attempt->spec.notification->ack_link;
+    if (link.n == 0 || text.n == 0)
+        return text;
+
+    struct map64 fragments = { 0 };
+    secret_fragments_add(&fragments, str_from(link, link.n - ACK_LINK_TOKEN_BYTES));
+    const struct str copy = arena_str(&attempt->arena, text);
+    secret_fragments_mask(&fragments, discard_const(copy.p), copy.n);
+    map64_deinit(&fragments);
+    return copy;
+}
+
+/* Removes the values of environment variables and the link from the errors of an attempt. */
+static void hide_secrets(struct active_attempt *attempt, struct error_texts *error)
 {
     struct attempt_state *state = attempt->state;
     const struct receiver_env *env = state->send.env;
-    if (!env || !env->hide)
-        return;
-
     struct str *const texts[] = { &state->send.template_error,
                                   &state->send.fault_error,
                                   &state->logged_fault,
@@ -398,8 +411,11 @@ static void hide_variables(struct active_attempt *attempt, struct error_texts *e
                                   &state->rejection,
                                   &error->shown,
                                   &error->logged };
-    for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        *texts[i] = env->hide(env->hide_arg, &attempt->arena, *texts[i]);
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+        if (env && env->hide)
+            *texts[i] = env->hide(env->hide_arg, &attempt->arena, *texts[i]);
+        *texts[i] = hide_ack_link(attempt, *texts[i]);
+    }
 }
 
 static struct error_texts texts_of(struct active_attempt *attempt, const struct send_error *why)
@@ -432,7 +448,7 @@ static void finish_attempt(struct active_attempt *attempt, enum send_outcome out
     struct error_texts error = { STR_EMPTY, STR_EMPTY };
     if (outcome != SEND_DONE)
         error = texts_of(attempt, &shown);
-    hide_variables(attempt, &error);
+    hide_secrets(attempt, &error);
     if (attempt->report) {
         err_set_text(&shown.err, "%.*s", STR_ARG(error.logged));
         test_report_end(attempt->report, &attempt->state->send, outcome, &shown.err);

@@ -5,6 +5,7 @@
 #include "base/url/ip.h"
 #include "base/url/url.h"
 #include "io/http/oauth2_config.h"
+#include "notify/render/message_markup.h"
 
 const char *const receiver_message_style_names[] = {
     [MESSAGE_STYLE_UNSET] = "",
@@ -21,6 +22,27 @@ const char *const receiver_mute_action_names[] = {
 };
 
 /* ---- host:port ---- */
+
+static bool ack_link_url_read(struct binding *b, struct str text, void *out, struct err *err)
+{
+    struct str url;
+    if (!http_url_check(b->arena, text, &url, err))
+        return false;
+
+    /* The token must stay the end of the link, and a message must not respell it. */
+    while (str_ends(url, STR("/")))
+        url.n--;
+    if (str_contains(url, STR("?")) || str_contains(url, STR("#")) ||
+        !str_eq(message_url(b->arena, url), url))
+        return err_set(err, ERR_INVALID,
+                       "expected an address such as https://ack.example.com, without credentials, "
+                       "a query or special characters");
+    *(struct str *)out = url;
+    return true;
+}
+
+const struct bind_scalar ack_link_url_scalar = { .size = sizeof(struct str),
+                                                 .parse = ack_link_url_read };
 
 static bool smarthost_read(struct binding *b, struct str text, void *out, struct err *err)
 {
@@ -131,6 +153,7 @@ static const struct bind defaults_fields[] = {
                            "Style of the default messages; `alertmanager` if absent."),
     RECEIVER_SUBSTITUTE_MESSAGE(struct receiver_defaults,
                                 "Whether an undeliverable message is replaced; true if absent."),
+    RECEIVER_ACK_LINK_URL(struct receiver_defaults),
 };
 
 const struct bind_type receiver_defaults_bind =

@@ -40,6 +40,17 @@ extern const char *const receiver_message_style_names[];
 #define RECEIVER_SUBSTITUTE_MESSAGE(struct_, doc_)                                                 \
     BIND_TRISTATE(struct_, substitute_message, "substitute_message", doc_)
 
+/* The schema entries for the address of acknowledgement links (ack_link.h), which is stored without
+ * a final slash, and for a receiver's use of them. */
+extern const struct bind_scalar ack_link_url_scalar;
+#define RECEIVER_ACK_LINK_URL(struct_)                                                             \
+    BIND_SCALAR(struct_, ack_link_url, "ack_link_url",                                             \
+                "Public address of the links that acknowledge without a login.",                   \
+                &ack_link_url_scalar)
+#define RECEIVER_ACK_LINK(struct_)                                                                 \
+    BIND_TRISTATE(struct_, ack_link, "ack_link",                                                   \
+                  "Whether its messages have a link that acknowledges without a login.")
+
 /* The first member of every integration's configuration struct. */
 struct receiver_common {
     bool send_resolved;
@@ -79,6 +90,7 @@ struct receiver_defaults {
     struct str mattermost_webhook_url, mattermost_webhook_url_file;
     enum message_style message_style;
     enum tristate substitute_message;
+    struct str ack_link_url;
 };
 
 /* The schema, which is inlined into `global` after resolve_timeout. */

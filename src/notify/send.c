@@ -55,6 +55,7 @@ void send_render_init(struct send_render *render, struct send_attempt *attempt, 
     }
     render->data.route_labels = attempt->route_labels;
     render->data.delivery_id = attempt->delivery_id;
+    render->data.ack_link = attempt->is_substitute ? STR_EMPTY : attempt->notification->ack_link;
 
     /* A NULL array would be written as JSON null instead of {}. */
     if (!render->data.route_labels.v)
@@ -274,6 +275,7 @@ const struct message *send_styled_message(struct send_render *render)
     if (data.alerts_count < attempt->notification->alerts_count)
         render_data_from(attempt->arena, attempt->notification, /*alerts_max=*/0,
                          attempt->env->local_zone, &data);
+    data.ack_link = render->data.ack_link;
     attempt->message = message_build(attempt->arena, &data);
     return attempt->message;
 }

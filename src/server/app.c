@@ -464,6 +464,7 @@ static bool bind_listeners(struct app *app, struct err *err)
         .handle = web_exchange_serve,
         .rejected = web_exchange_rejected,
         .arg = &app->web,
+        .identify_url = web_identify_url,
         .admit = web_exchange_admit,
         .timeout_text = arena_printf(&app->arena, "Exceeded configured timeout of %.*s.\n",
                                      STR_ARG(buf_view(&timeout_text))),
@@ -601,6 +602,9 @@ void app_prepare_web(struct app *app)
 
     app->web.api = app->has_alerts ? &app->api : NULL;
     app->web.control = &app->api;
+    mutex_init(&app->ack_link_keys.lock);
+    app->process.ack_link_keys = app->has_alerts ? &app->ack_link_keys : NULL;
+    app->web.ack_link_keys = app->process.ack_link_keys;
     app->web.get_limit = get_request_limit(&app->options);
     app->early_v1 =
         (struct api_v1){ .route_groups = API_V1_GROUP_STATUS | API_V1_GROUP_SERVER_STATUS,
@@ -715,6 +719,7 @@ void app_free_listeners(void *arg)
     struct app *app = arg;
     http_server_free(app->http.server);
     web_access_close(app->http.access);
+    guarded_free(&app->ack_link_keys.keys);
     metric_stats_deinit(web_metrics, web_metrics_count, &app->web.stats);
     if (app->has_prometheus)
         metric_stats_deinit(web_prometheus_metrics, web_prometheus_metrics_count,

@@ -4,6 +4,7 @@
 #define TOCSIN_SERVER_APP_INT_H
 
 #include "api/web/web.h"
+#include "notify/ack_link.h"
 #include "server/prometheus/prometheus.h"
 #include "server/runtime/memory_budget.h"
 #include "server/runtime/process.h"
@@ -47,6 +48,7 @@ struct app {
         size_t listeners_count;
         bool routes_open; /* web_open() has been called. */
     } http;
+    struct ack_link_keys ack_link_keys;
     struct api api;
     struct web web;
     struct storage_opening replay;

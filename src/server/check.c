@@ -15,6 +15,7 @@
 #include "io/os/zones.h"
 #include "longterm/objstore/objstore_config.h"
 #include "remote/sender_io.h"
+#include "server/alertmanager/ack_links.h"
 #include "server/alertmanager/compiled_config.h"
 #include "server/prometheus/prometheus.h"
 #include "server/prometheus/remote_storage.h"
@@ -171,6 +172,11 @@ static bool report_alertmanager(const struct config *config, const struct option
     if (!compiled)
         return false;
     compiled_config_release(compiled);
+
+    struct guarded link_keys = { 0 };
+    if (!ack_links_load_keys(config, flags, fs_posix(), &link_keys, err))
+        return false;
+    guarded_free(&link_keys);
 
     printf("Alertmanager component: yes (route, %zu receivers, %zu inhibit rules, %zu template "
            "patterns)\n",

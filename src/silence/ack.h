@@ -130,7 +130,8 @@ const struct ack *ack_index_find_last(const struct ack_index *index, const struc
 wall_ms ack_index_ended_at(const struct ack_index *index, const struct alert_slot *slot,
                            struct wire_time now);
 
-/* Returns the index that the silencer's store maintains. Must be called on the alert thread. */
+/* Return the index that a store maintains. Must be called on the alert thread. */
+const struct ack_index *silence_store_acks(const struct silence_store *store);
 const struct ack_index *silencer_acks(const struct silencer *silencer);
 
 #endif

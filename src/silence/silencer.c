@@ -585,6 +585,11 @@ const struct silence *silencer_get(const struct silencer *silencer, struct str i
     return silence_store_get(silencer->silences, id);
 }
 
+const struct ack_index *silence_store_acks(const struct silence_store *store)
+{
+    return store->acks;
+}
+
 const struct ack_index *silencer_acks(const struct silencer *silencer)
 {
     return silencer->silences->acks;

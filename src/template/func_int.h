@@ -3,6 +3,7 @@
 #ifndef TOCSIN_TEMPLATE_FUNC_INT_H
 #define TOCSIN_TEMPLATE_FUNC_INT_H
 
+#include "template/html_escape.h"
 #include "template/template.h"
 #include "template/value.h"
 
@@ -98,8 +99,5 @@ void tval_format_println(struct buf *out, const struct tval *args, size_t count)
  * omitted if `missing` is NULL. */
 void tval_format_plain(struct buf *out, const struct tval *args, size_t count,
                        const struct tval *missing);
-
-/* Implements the html function. It escapes like the HTML engine, except that + is unchanged. */
-void html_escape(struct buf *out, struct str s);
 
 #endif

@@ -27,7 +27,7 @@ static _Atomic int64_t last_record_number;
 bool audit_is_required(const struct access *access, enum access_role role)
 {
     return access->policy && access->policy->audit_log &&
-           (role & (ACCESS_SILENCE | ACCESS_ADMIN)) != 0;
+           (role & (ACCESS_SILENCE | ACCESS_ADMIN | ACCESS_LINK)) != 0;
 }
 
 /* Threads that race at the start of a second can exceed the limit by a few records. */
@@ -47,10 +47,11 @@ static struct str outcome_of(int status)
     return status < 500 ? STR("rejected") : STR("failed");
 }
 
-/* Returns the text of an error response, or an empty string if it is compressed. */
+/* Returns the text of an error response, or an empty string if it is compressed or a page. */
 static struct str reason_of(const struct http_response *res)
 {
-    if (res->status < 400 ||
+    const struct str type = http_header_get(res->headers, res->headers_count, STR("Content-Type"));
+    if (res->status < 400 || str_starts(type, STR("text/html")) ||
         http_header_get(res->headers, res->headers_count, STR("Content-Encoding")).n)
         return STR_EMPTY;
     return str_trim(buf_view(&res->body));

@@ -1,6 +1,7 @@
-/* The audit log. It has one record for each request to a route with the silence or admin role,
- * whatever the outcome. A record is a line of the server's log with component=audit, and is written
- * at every --log.level. docs/reference/roles.md lists its fields.
+/* The audit log. It has one record for each request to a route with the silence or admin role, and
+ * for each POST of an acknowledgement link, whatever the outcome. A record is a line of the
+ * server's log with component=audit, and is written at every --log.level. docs/reference/roles.md
+ * lists its fields.
  *
  * The log drops lines when its output is too slow. A client without credentials must not be able to
  * displace the records of other clients in that way, so the records of requests that failed to

@@ -17,6 +17,7 @@
 #include "api/alertmanager/v2.h"
 #include "api/prometheus/v1.h"
 #include "api/rule_state.h"
+#include "api/web/ack_page.h"
 #include "api/web/own_hosts.h"
 #include "api/web/web_ui.h"
 #include "base/log.h"
@@ -24,6 +25,7 @@
 #include "base/url/url.h"
 #include "io/http/compress.h"
 #include "io/http/router.h"
+#include "io/os/clock_io.h"
 #include "io/os/progress.h"
 #include "io/sandbox/broker.h"
 #include "model/expfmt/write.h"
@@ -466,6 +468,11 @@ static void handle_flags(struct api_call *call)
     api_get_flags(call);
 }
 
+static void handle_ack_link(struct api_call *call)
+{
+    ack_page_serve(call, web_call_of(call)->web->ack_link_keys);
+}
+
 static void handle_not_found(struct api_call *call)
 {
     http_respond_not_found(call->res);
@@ -533,6 +540,11 @@ static const struct api_route routes[] = {
     { { "GET", "/-/quit" }, reject_get, ACCESS_READ, CLASS_READ, PROMETHEUS },
     { { "GET,HEAD", "/-/healthy" }, handle_healthy, ACCESS_PROBE, CLASS_CRITICAL, EARLY },
     { { "GET,HEAD", "/-/ready" }, handle_ready, ACCESS_PROBE, CLASS_CRITICAL, EARLY },
+    { { "GET,HEAD,POST", ACK_LINK_PATH },
+      handle_ack_link,
+      ACCESS_LINK,
+      CLASS_CRITICAL,
+      ALERTMANAGER },
     { { "GET,POST", "/debug/*path" }, handle_not_found, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/api/v1/status" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
     { { "GET", "/api/v1/receivers" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
@@ -909,7 +921,9 @@ static const struct api_route *identify_call(const struct web *web, struct api_c
 {
     struct str base = STR_EMPTY;
     const struct api_route *route = find_declared_route(web, call, &base);
-    if (route && audit_is_required(&call->access, route->role))
+    const bool only_shows_link =
+        route && route->role == ACCESS_LINK && !str_eq(call->req->method, STR("POST"));
+    if (route && !only_shows_link && audit_is_required(&call->access, route->role))
         call->audited_route =
             arena_printf(call->req->arena, "%.*s%s", STR_ARG(base), route->at.pattern);
 
@@ -927,6 +941,41 @@ static bool is_granted_by_cors(const struct web *web, struct api_call *call)
            find_declared_route(web, call, &base) && str_eq(base, STR("/api/v2"));
 }
 
+static bool has_ack_links(const struct web *web)
+{
+    return web->ack_link_keys && ack_link_keys_exist(web->ack_link_keys);
+}
+
+static bool has_valid_link(const struct web *web, const struct http_request *req)
+{
+    return ack_page_verify(req, web->ack_link_keys, clock_wall_ms(), &(struct ack_link_claim){ 0 });
+}
+
+bool web_identify_url(void *arg, const struct http_request *req, struct access_identity *identity)
+{
+    const struct web *web = arg;
+    if (!str_starts(req->path, web->prefix) ||
+        !str_eq(str_from(req->path, web->prefix.n), STR(ACK_LINK_PATH)) || !has_ack_links(web))
+        return false;
+    if (has_valid_link(web, req))
+        *identity = (struct access_identity){ .method = ACCESS_BY_LINK, .roles = ACCESS_LINK };
+    return true;
+}
+
+/* The token alone decides, also on a server without credentials. No other site can know it, so the
+ * origin and the host of the request do not matter. */
+static bool authorize_link(const struct web *web, struct api_call *call)
+{
+    if (!has_ack_links(web)) {
+        http_respond_not_found(call->res);
+        return false;
+    }
+    if (access_permits(&call->access, ACCESS_LINK) && has_valid_link(web, call->req))
+        return true;
+    ack_page_refuse(call->res);
+    return false;
+}
+
 /* Returns true if the request may proceed, and otherwise fills in the response. A request without a
  * route runs no handler. It gets a redirect, an error or the response to OPTIONS, for which any
  * role suffices. */
@@ -935,6 +984,8 @@ static bool authorize(const struct web *web, struct web_call *request,
 {
     struct api_call *call = &request->call;
     const unsigned roles = route ? route->role : ACCESS_ALL_ROLES;
+    if (roles == ACCESS_LINK)
+        return authorize_link(web, call);
     if (!access_permits(&call->access, roles)) {
         access_respond_denied(&call->access, roles, call->res);
         if (call->res->status == 403)

@@ -42,6 +42,7 @@ struct web_prometheus_stats {
 extern const struct metric_desc web_prometheus_metrics[];
 extern const size_t web_prometheus_metrics_count;
 
+struct ack_link_keys;
 struct web;
 
 /* One request. The caller allocates it in the request's arena and sets req, res, access, the times,
@@ -93,6 +94,7 @@ struct web {
     struct str origin;       /* The origin of the external URL, such as "https://host", or empty. */
     struct str_list hosts;   /* The result of own_hosts_find(). */
     struct proxy_auth login; /* --web.user-header, which names the author while roles are off. */
+    struct ack_link_keys *ack_link_keys; /* NULL without the Alertmanager component. */
     struct audit_log audit;
     struct rejection_log rejections;
 
@@ -134,6 +136,9 @@ struct web {
 
 /* Normalizes a flag value such as "x/" to the form of web.prefix. */
 struct str web_prefix(struct arena *arena, struct str flag);
+
+/* Implements http_server_config.identify_url for the path of acknowledgement links. */
+bool web_identify_url(void *web, const struct http_request *req, struct access_identity *identity);
 
 /* Authorizes a request from its headers and returns its class. body_bytes is the announced length
  * of the body, or UINT64_MAX if that is unknown. If the request is denied, the function fills in

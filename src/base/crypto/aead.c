@@ -3,6 +3,7 @@
  * its handle; tocsin's own copy stays in guarded memory until the handle is freed. */
 #include "base/crypto/aead.h"
 
+#include "base/crypto/mac.h"
 #include "base/mem.h"
 
 #include <gnutls/crypto.h>
@@ -104,6 +105,20 @@ bool aead_open(struct aead *aead, const uint8_t nonce[AEAD_NONCE_BYTES], struct 
         out->n += n;
     out->p[out->n] = 0;
     return rc == 0;
+}
+
+void mac_derive_key(const struct aead *aead, struct str purpose, uint8_t key[MAC_KEY_BYTES])
+{
+    const int rc = crypto_generichash(key, MAC_KEY_BYTES, (const uint8_t *)purpose.p, purpose.n,
+                                      aead->key.p, aead->key.n);
+    ASSERT(rc == 0);
+}
+
+void mac_compute(const uint8_t key[MAC_KEY_BYTES], struct str message, uint8_t tag[MAC_TAG_BYTES])
+{
+    const int rc = crypto_generichash(tag, MAC_TAG_BYTES, (const uint8_t *)message.p, message.n,
+                                      key, MAC_KEY_BYTES);
+    ASSERT(rc == 0);
 }
 
 bool crypto_equal(struct str a, struct str b)

@@ -41,6 +41,7 @@ static const struct bind receiver_fields[] = {
     RECEIVER_MESSAGE_STYLE(struct config_receiver, "Overrides the global `message_style`."),
     RECEIVER_SUBSTITUTE_MESSAGE(struct config_receiver,
                                 "Overrides the global `substitute_message`."),
+    RECEIVER_ACK_LINK(struct config_receiver),
     RECEIVERS(KIND)
 };
 
@@ -274,6 +275,13 @@ void config_check_announce(const struct config_receiver *receiver,
                                bind_quote(receiver->name).text, receiver_types[kinds[i]]->name);
 }
 
+void config_check_ack_link(const struct config *config, enum tristate ack_link, uint32_t line,
+                           struct config_cursor *cursor)
+{
+    if (ack_link == TRISTATE_TRUE && config->alertmanager->global.receivers.ack_link_url.n == 0)
+        config_cursor_fail_key(cursor, line, "ack_link", "ack_link needs ack_link_url in global");
+}
+
 /* Defines the names of the receivers, and finishes their integrations, fallbacks and rotations. */
 static void finish_receivers(struct config *config, struct names *receivers,
                              struct config_cursor *cursor)
@@ -304,6 +312,8 @@ static void finish_receivers(struct config *config, struct names *receivers,
         check_steps(receiver, receivers, cursor);
         check_rotation(config, receiver, receivers, cursor);
         config_check_announce(receiver, receiver->announce, cursor);
+        if (has_defaults)
+            config_check_ack_link(config, receiver->ack_link, receiver->line, cursor);
     }
 }
 

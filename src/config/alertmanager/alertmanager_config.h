@@ -38,6 +38,7 @@ struct config_receiver {
     enum mute_action mute_action;
     enum message_style message_style; /* If unset, the global one applies. */
     enum tristate substitute_message; /* If absent, the global one applies. */
+    enum tristate ack_link;
     struct config_integrations kinds[RECEIVER_KINDS];
 };
 
@@ -72,6 +73,10 @@ struct alertmanager_sections {
     struct tracing_config *tracing;               /* NULL if absent. */
     struct event_recorder_config *event_recorder; /* NULL if absent. */
 };
+
+/* Reports a receiver that has `ack_link` although the configuration has no address for it. */
+void config_check_ack_link(const struct config *config, enum tristate ack_link, uint32_t line,
+                           struct config_cursor *cursor);
 
 /* Returns the time interval with this name, or NULL. config may be NULL. */
 const struct named_interval_config *config_interval_find(const struct config *config,

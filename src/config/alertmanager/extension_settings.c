@@ -6,6 +6,7 @@ static const struct bind global_fields[] = {
     RECEIVER_MESSAGE_STYLE(struct global_extension, "Style of the default messages."),
     RECEIVER_SUBSTITUTE_MESSAGE(struct global_extension,
                                 "Whether an undeliverable message is replaced; true if absent."),
+    RECEIVER_ACK_LINK_URL(struct global_extension),
 };
 static const struct bind_type global_bind = BIND_TYPE(
     struct global_extension, global_fields, .line_offset = offsetof(struct global_extension, line));
@@ -26,6 +27,7 @@ static const struct bind receiver_fields[] = {
     RECEIVER_MESSAGE_STYLE(struct receiver_extension, "Overrides the global `message_style`."),
     RECEIVER_SUBSTITUTE_MESSAGE(struct receiver_extension,
                                 "Overrides the global `substitute_message`."),
+    RECEIVER_ACK_LINK(struct receiver_extension),
     BIND_LIST(struct receiver_extension, webhooks, "webhook_configs",
               "Settings of the receiver's webhooks, in their order.", &webhook_request_bind),
 };
@@ -59,6 +61,7 @@ bool config_is_alerting_extension(const struct bind *entry)
 {
     /* The first entry of receiver_fields is the name, which only selects the receiver. */
     return has_equal_entry(receiver_fields + 1, ARRAY_LEN(receiver_fields) - 1, entry) ||
+           has_equal_entry(global_fields, ARRAY_LEN(global_fields), entry) ||
            has_equal_entry(webhook_request_bind.fields, webhook_request_bind.fields_count, entry) ||
            has_equal_entry(alerting_fields, ARRAY_LEN(alerting_fields), entry);
 }

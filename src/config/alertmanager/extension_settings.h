@@ -8,6 +8,7 @@
 struct global_extension {
     enum message_style message_style;
     enum tristate substitute_message;
+    struct str ack_link_url;
     uint32_t line;
 };
 
@@ -22,6 +23,7 @@ struct receiver_extension {
     enum mute_action mute_action;
     enum message_style message_style;
     enum tristate substitute_message;
+    enum tristate ack_link;
 
     /* Each entry belongs to the receiver's integration at the same position. */
     struct webhook_request *webhooks;

@@ -339,6 +339,8 @@ static void add_receiver(struct builder *builder, const struct config *config,
         rotation_describe(&text, receiver->rotation);
         add_plain(builder, "rotation", arena_str_take(builder->arena, &text));
     }
+    if (receiver->ack_link == TRISTATE_TRUE)
+        add_plain(builder, "ack_link", config->alertmanager->global.receivers.ack_link_url);
     if (receiver->announce)
         add_fields(builder, STR("announce"), &announce_config_bind,
                    (const char *)receiver->announce);

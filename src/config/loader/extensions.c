@@ -169,13 +169,13 @@ static void extend_style(struct loader *loader, enum message_style *style,
         warn_of_override(loader, line, "message_style");
 }
 
-static void extend_substitute(struct loader *loader, enum tristate *setting,
-                              enum tristate extension, uint32_t line)
+static void extend_tristate(struct loader *loader, const char *key, enum tristate *setting,
+                            enum tristate extension, uint32_t line)
 {
     if (*setting == TRISTATE_ABSENT)
         *setting = extension;
     else if (extension != TRISTATE_ABSENT)
-        warn_of_override(loader, line, "substitute_message");
+        warn_of_override(loader, line, key);
 }
 
 /* Returns a receiver of the main configuration. Records an error and returns NULL if there is none
@@ -260,8 +260,10 @@ static void extend_receiver(struct loader *loader, struct config *config,
     else if (entry->mute_action != MUTE_ACTION_UNSET)
         warn_of_override(loader, entry->line, "mute_action");
     extend_style(loader, &receiver->message_style, entry->message_style, entry->line);
-    extend_substitute(loader, &receiver->substitute_message, entry->substitute_message,
-                      entry->line);
+    extend_tristate(loader, "substitute_message", &receiver->substitute_message,
+                    entry->substitute_message, entry->line);
+    extend_tristate(loader, "ack_link", &receiver->ack_link, entry->ack_link, entry->line);
+    config_check_ack_link(config, entry->ack_link, entry->line, &loader->cursor);
     extend_integrations(loader, entry, receiver);
 
     size_t kept = 0;
@@ -328,10 +330,14 @@ static void extend_alerting(struct loader *loader, struct config *config)
     const struct global_extension *global = loader->sections.alerting.global;
     if (global) {
         config_cursor_section(&loader->cursor, "global");
-        extend_style(loader, &config->alertmanager->global.receivers.message_style,
-                     global->message_style, global->line);
-        extend_substitute(loader, &config->alertmanager->global.receivers.substitute_message,
-                          global->substitute_message, global->line);
+        struct receiver_defaults *defaults = &config->alertmanager->global.receivers;
+        extend_style(loader, &defaults->message_style, global->message_style, global->line);
+        extend_tristate(loader, "substitute_message", &defaults->substitute_message,
+                        global->substitute_message, global->line);
+        if (defaults->ack_link_url.n == 0)
+            defaults->ack_link_url = global->ack_link_url;
+        else if (global->ack_link_url.n > 0)
+            warn_of_override(loader, global->line, "ack_link_url");
     }
 
     config_cursor_section(&loader->cursor, "receivers");

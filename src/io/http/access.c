@@ -20,6 +20,8 @@ struct str access_role_name(enum access_role role)
         return STR("probe");
     case ACCESS_RELOAD:
         return STR("reload");
+    case ACCESS_LINK:
+        return STR("link");
     }
     return STR_EMPTY;
 }
@@ -37,7 +39,7 @@ struct str access_method_name(enum access_method method)
     static const struct str names[] = {
         [ACCESS_BY_NOTHING] = STR_INIT("none"), [ACCESS_BY_PASSWORD] = STR_INIT("password"),
         [ACCESS_BY_TOKEN] = STR_INIT("token"),  [ACCESS_BY_CERTIFICATE] = STR_INIT("certificate"),
-        [ACCESS_BY_PROXY] = STR_INIT("proxy"),
+        [ACCESS_BY_PROXY] = STR_INIT("proxy"),  [ACCESS_BY_LINK] = STR_INIT("link"),
     };
     return names[method];
 }

@@ -34,6 +34,9 @@ enum access_role {
 
     /* Permits a reload without ACCESS_ADMIN. Only `unauthenticated_local_reload` grants it. */
     ACCESS_RELOAD = 32,
+
+    /* The role of a request with a valid acknowledgement link. No other client has it. */
+    ACCESS_LINK = 64,
 };
 #define ACCESS_ALL_ROLES (ACCESS_READ | ACCESS_SEND | ACCESS_SILENCE | ACCESS_ADMIN)
 
@@ -105,6 +108,7 @@ enum access_method {
     ACCESS_BY_TOKEN,
     ACCESS_BY_CERTIFICATE,
     ACCESS_BY_PROXY,
+    ACCESS_BY_LINK,
 };
 
 /* Returns the name of a method in audit records, such as "token". */

@@ -36,6 +36,11 @@ struct digests { /* A ring buffer of the most recent digests. */
     size_t count, next;
 };
 
+struct rate_bucket {
+    double tokens;
+    int64_t at_ns; /* INT64_MIN before the first request. */
+};
+
 struct http_auth {
     struct refcount refs;
     struct arena arena; /* Owns all strings. */
@@ -46,9 +51,8 @@ struct http_auth {
     struct access_policy policy;
     struct str broken; /* See struct http_auth_spec. */
 
-    struct mutex rate_lock; /* Protects rate_tokens and rate_at_ns. Rank 9. */
-    double rate_tokens;
-    int64_t rate_at_ns;
+    struct mutex rate_lock; /* Protects the two buckets. Rank 9. */
+    struct rate_bucket requests, wrong_urls;
     int64_t rate_interval_ns;
     uint64_t rate_burst;
 
@@ -82,8 +86,8 @@ struct http_auth *http_auth_new(const struct http_auth_spec *spec)
     auth->broken = arena_str(&auth->arena, spec->broken);
     auth->rate_interval_ns = spec->rate_interval_ns;
     auth->rate_burst = spec->rate_burst;
-    auth->rate_tokens = (double)spec->rate_burst;
-    auth->rate_at_ns = INT64_MIN; /* There has been no request yet. */
+    auth->requests = (struct rate_bucket){ (double)spec->rate_burst, INT64_MIN };
+    auth->wrong_urls = auth->requests;
 
     ssize_t got = getrandom(auth->salt, sizeof auth->salt, 0);
     ASSERT(got == SALT_BYTES);
@@ -107,21 +111,21 @@ void http_auth_release(struct http_auth *auth)
 }
 
 /* Implements a token bucket that gains one token per interval and holds at most rate_burst. */
-static bool rate_allows(struct http_auth *auth, int64_t now_ns)
+static bool rate_allows(struct http_auth *auth, struct rate_bucket *bucket, int64_t now_ns)
 {
     if (auth->rate_interval_ns <= 0)
         return true;
 
     mutex_lock(&auth->rate_lock);
-    if (auth->rate_at_ns != INT64_MIN && now_ns > auth->rate_at_ns)
-        auth->rate_tokens += (double)(now_ns - auth->rate_at_ns) / (double)auth->rate_interval_ns;
-    if (auth->rate_tokens > (double)auth->rate_burst)
-        auth->rate_tokens = (double)auth->rate_burst;
-    auth->rate_at_ns = now_ns;
+    if (bucket->at_ns != INT64_MIN && now_ns > bucket->at_ns)
+        bucket->tokens += (double)(now_ns - bucket->at_ns) / (double)auth->rate_interval_ns;
+    if (bucket->tokens > (double)auth->rate_burst)
+        bucket->tokens = (double)auth->rate_burst;
+    bucket->at_ns = now_ns;
 
-    bool allowed = auth->rate_tokens >= 1;
+    bool allowed = bucket->tokens >= 1;
     if (allowed)
-        auth->rate_tokens -= 1;
+        bucket->tokens -= 1;
     mutex_unlock(&auth->rate_lock);
     return allowed;
 }
@@ -198,7 +202,15 @@ enum basic_auth_result basic_auth_check(struct http_auth *auth, const struct htt
     const struct access_policy *policy = &auth->policy;
     if (auth->broken.n)
         return BASIC_AUTH_CONFIG_ERROR;
-    if (!rate_allows(auth, now_ns))
+
+    /* Wrong links arrive from the Internet, and must not use up the rate of other requests. */
+    if (facts->url_identity) {
+        if (!facts->url_identity->roles && !rate_allows(auth, &auth->wrong_urls, now_ns))
+            return BASIC_AUTH_RATE_LIMITED;
+        check->identity = *facts->url_identity;
+        return BASIC_AUTH_PASS;
+    }
+    if (!rate_allows(auth, &auth->requests, now_ns))
         return BASIC_AUTH_RATE_LIMITED;
     if (!policy->control && auth->users_count == 0) {
         check->identity = (struct access_identity){ .roles = ACCESS_ALL_ROLES | ACCESS_PROBE };

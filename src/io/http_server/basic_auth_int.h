@@ -39,6 +39,9 @@ struct password_check { /* One password check. It is embedded in the exchange th
 struct request_facts {
     struct str_list certificate_names; /* The names in a verified client certificate. */
     bool may_be_exempt;                /* It has no body, like a health check or a reload. */
+
+    /* If not NULL, the result of http_server_config.identify_url, which decides alone. */
+    const struct access_identity *url_identity;
 };
 
 /* Applies the rate limit and authentication to a request whose headers are complete. now_ns is

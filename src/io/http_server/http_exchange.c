@@ -1158,7 +1158,11 @@ static bool authenticate(struct exchange *exchange)
         return false;
 
     exchange->pub.access.policy = http_auth_policy(exchange->auth);
-    const struct request_facts facts = gather_facts(exchange);
+    struct request_facts facts = gather_facts(exchange);
+    struct access_identity url_identity = { 0 };
+    if (server->config.identify_url &&
+        server->config.identify_url(server->config.arg, &exchange->pub.request, &url_identity))
+        facts.url_identity = &url_identity;
     enum basic_auth_result result = basic_auth_check(exchange->auth, &exchange->pub.request, &facts,
                                                      clock_mono_ns(), &exchange->password_check);
     exchange->add_headers = result != BASIC_AUTH_CONFIG_ERROR && result != BASIC_AUTH_RATE_LIMITED;
@@ -1207,7 +1211,8 @@ static bool admit(struct exchange *exchange)
         counter_add_shared(&unauthorized, 1);
     /* The TLS handshake of a client that has any role does not count towards the handshake
      * limit. */
-    if (exchange->conn->handshake && access_permits(&exchange->pub.access, ACCESS_ALL_ROLES))
+    if (exchange->conn->handshake &&
+        access_permits(&exchange->pub.access, ACCESS_ALL_ROLES | ACCESS_LINK))
         tls_accept_refund(exchange->conn->handshake);
     if (class == CLASS_NONE)
         return false;

@@ -178,6 +178,11 @@ struct http_server_config {
      * the call, which runs on a pool thread. May be NULL. */
     void (*rejected)(void *arg, struct http_exchange *exchange);
 
+    /* Returns true if the URL of a request has to carry its own credentials, so that all others are
+     * ignored. It sets *identity if they are valid. It runs on a pool thread, and may be NULL. */
+    bool (*identify_url)(void *arg, const struct http_request *req,
+                         struct access_identity *identity);
+
     /* Authorizes an authenticated request before its body is read, and returns its class. To reject
      * it, the callback fills in the response and returns CLASS_NONE. It runs on a pool thread. If
      * it is NULL, all requests are critical. */

@@ -398,6 +398,10 @@ static struct str notification_link(struct arena *arena, const struct render_dat
     }
     if (count == 0 && kind != LINK_GROUP)
         return STR_EMPTY;
+    if (kind == LINK_ACK && data->ack_link.n > 0) {
+        buf_deinit(&list);
+        return data->ack_link;
+    }
 
     struct buf url = { 0 };
     buf_printf(&url, "%.*s/notification?group=", STR_ARG(data->external_url));
@@ -425,6 +429,17 @@ METHOD(data_ack_url)
     (void)args_count;
     (void)err;
     *out = tval_str(notification_link(c->arena, data_of(self->v.ref.p), LINK_ACK));
+    return true;
+}
+
+METHOD(data_signed_ack_url)
+{
+    (void)c;
+    (void)args;
+    (void)args_count;
+    (void)err;
+    const struct str link = data_of(self->v.ref.p)->ack_link;
+    *out = tval_str(link.n > 0 ? link : STR(""));
     return true;
 }
 
@@ -470,6 +485,7 @@ static const struct tval_method data_methods[] = {
     { STR_INIT("Actionable"), "", data_actionable },
     { STR_INIT("DeliveryID"), "", data_delivery_id },
     { STR_INIT("GroupURL"), "", data_group_url },
+    { STR_INIT("SignedAckURL"), "", data_signed_ack_url },
     { STR_INIT("SilenceURL"), "", data_silence_url },
 };
 static const struct tval_field data_fields[] = {

@@ -54,6 +54,7 @@ struct render_data {
     struct str notification_reason;
     struct labels group_labels, common_labels, common_annotations, route_labels;
     struct str external_url;
+    struct str ack_link; /* That of the notification. Substitutes and route labels have none. */
     struct notification_origin origin;
     struct str substitute_reason; /* A sentence for the readers of a substitute, or empty. */
     const struct render_disclosure *disclosure; /* NULL if a message may show everything. */

@@ -17,6 +17,7 @@
 #include "base/version.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
+#include "server/alertmanager/ack_links.h"
 #include "server/alertmanager/compiled_config.h"
 #include "server/alertmanager/crash_loop.h"
 #include "server/alertmanager/event_recorder.h"
@@ -160,6 +161,7 @@ static void perform_notify(struct alert_thread *thread, struct notify_effect *ef
     if (effect->kind == NOTIFY_ATTEMPT) {
         replica_note_disagreement(thread->replica, alert_thread_now(thread),
                                   effect->attempt.notification);
+        ack_links_add(thread, &effect->attempt);
         send_thread_attempt(thread->send, &effect->attempt);
     } else if (effect->kind == NOTIFY_NOTICE) {
         log_notice(&effect->notice);

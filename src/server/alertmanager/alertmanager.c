@@ -9,6 +9,7 @@
 #include "io/os/clock_io.h"
 #include "io/os/zones.h"
 #include "notify/render/render_data.h"
+#include "server/alertmanager/ack_links.h"
 #include "server/alertmanager/alert_thread.h"
 #include "server/alertmanager/compiled_config.h"
 #include "server/alertmanager/event_recorder.h"
@@ -38,6 +39,9 @@ struct alertmanager {
     /* The active configuration, and the one that the alert thread is applying. */
     struct compiled_config *active, *next;
     struct reload_commit *commit;
+
+    struct guarded link_keys; /* Those of the prepared configuration. */
+    bool keeps_link_keys;     /* Their file is unusable. */
 };
 
 static const struct metric_desc metrics[] = {
@@ -67,10 +71,28 @@ static const struct metric_desc standalone_metrics[] = {
 
 /* ---- configuration ---- */
 
+/* As for gossip, a key file that has become unusable does not fail a reload. */
+static bool prepare_link_keys(struct alertmanager *am, const struct config *config, struct err *err)
+{
+    const struct process *process = am->process;
+    struct err failure = { 0 };
+    am->keeps_link_keys =
+        !ack_links_load_keys(config, process->options, process->fs, &am->link_keys, &failure);
+    if (!am->keeps_link_keys)
+        return true;
+    if (!ack_link_keys_exist(process->ack_link_keys))
+        return err_copy(err, &failure);
+    log_error("Failed to reload the keys of acknowledgement links, keeping the current keys",
+              LOG_ERR(&failure));
+    return true;
+}
+
 static bool prepare_config(void *arg, const struct config *config, void **prepared, struct err *err)
 {
     struct alertmanager *am = arg;
     if (alertmanager_lacks_gossip_secret(am) && !compiled_config_check_without_secret(config, err))
+        return false;
+    if (!prepare_link_keys(am, config, err))
         return false;
 
     const struct compiled_config_options options = { .external_url = am->process->external_url,
@@ -107,6 +129,8 @@ static void commit_config(void *arg, void *prepared, struct reload_commit *commi
     am->next->source =
         (struct sender_config){ am->configs_count, arena_str_take(&am->next->arena, &files) };
 
+    if (!am->keeps_link_keys)
+        ack_link_keys_replace(am->process->ack_link_keys, &am->link_keys);
     if (am->recorder)
         event_recorder_configure(am->recorder, am->next->config);
     if (am->gossip && am->joined)
@@ -334,6 +358,7 @@ void alertmanager_free(struct alertmanager *am)
     alert_thread_free(am->alerts);
     compiled_config_release(am->active);
     compiled_config_release(am->next);
+    guarded_free(&am->link_keys);
     mem_free(am);
 }
 

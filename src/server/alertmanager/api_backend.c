@@ -6,6 +6,7 @@
 #include "base/minmax.h"
 #include "notify/pipeline/health.h"
 #include "notify/pipeline/open_alerts.h"
+#include "server/alertmanager/ack_links.h"
 #include "server/alertmanager/gossip_thread.h"
 
 static void respond(struct api_op *op, bool ok)
@@ -431,6 +432,9 @@ void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op)
         return;
     case API_DELIVERIES:
         start_deliveries(thread, op);
+        return;
+    case API_ACK_LINK:
+        ack_links_serve(thread, op);
         return;
     case API_HEARTBEATS:
         op->heartbeats.v =

@@ -214,8 +214,8 @@ void gossip_thread_reload(struct gossip_thread *gossip)
     struct err err = { 0 };
     if (gossip->process->options->cluster.secret_key_file.n == 0)
         return;
-    struct gossip_keyring *keyring =
-        gossip_options_load_keyring(gossip->process->options, gossip->process->fs, &err);
+    struct gossip_keyring *keyring = gossip_options_load_keyring(
+        gossip->process->options->cluster.secret_key_file, gossip->process->fs, &err);
     if (!keyring)
         log_error("Failed to reload the cluster key file, keeping the current keys", LOG_ERR(&err));
     else if (!gossip_io_set_keyring(gossip->service.io, keyring))

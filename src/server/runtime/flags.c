@@ -123,6 +123,10 @@ static const struct flag flags[] = {
       "How often resolved alerts are removed from memory."),
     F(PROM_DURATION, alerting.ack_max_age_ms, "alerts.ack-max-age", "24h",
       "Longest duration of an acknowledgement, and that of one whose client gives none."),
+    F(STR, alerting.ack_link_key_file, "alerts.ack-link-key-file", "",
+      "File of base64-encoded keys, one per line, for the links of ack_link_url. The first key "
+      "signs; any key verifies. By default, they are derived from --cluster.secret-key-file.",
+      .placeholder = "FILE"),
     F(I64, alerting.alerts_per_alertname_limit, "alerts.per-alertname-limit", "0",
       "Drop a new alert while this many with the same alertname are active. 0 or less disables the "
       "limit."),

@@ -49,12 +49,11 @@ static bool load_tls(struct str path, struct fs *fs, struct gossip_io_options *i
     return ok;
 }
 
-struct gossip_keyring *gossip_options_load_keyring(const struct options *flags, struct fs *fs,
-                                                   struct err *err)
+struct gossip_keyring *gossip_options_load_keyring(struct str path, struct fs *fs, struct err *err)
 {
     struct buf text = { 0 };
     struct gossip_keyring *keyring = NULL;
-    if (text_file_read_checked(fs, flags->cluster.secret_key_file, KEY_FILE_BYTES_MAX, &text, err))
+    if (text_file_read_checked(fs, path, KEY_FILE_BYTES_MAX, &text, err))
         keyring = gossip_keyring_parse(buf_view(&text), err);
     tls_wipe(&text);
     return keyring;
@@ -83,7 +82,7 @@ bool gossip_options_fill(const struct options *flags, struct fs *fs, struct goss
 
     bool ok = flags->cluster.tls_config.n == 0 || load_tls(flags->cluster.tls_config, fs, io, err);
     if (ok && flags->cluster.secret_key_file.n) {
-        io->keyring = gossip_options_load_keyring(flags, fs, err);
+        io->keyring = gossip_options_load_keyring(flags->cluster.secret_key_file, fs, err);
         io->authenticated = true;
         ok = io->keyring || err_wrap(err, "cluster secret key file");
     }

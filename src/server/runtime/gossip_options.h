@@ -64,8 +64,8 @@ MUST_CHECK bool gossip_service_open(struct gossip_service *service, const struct
 /* Frees the driver. The loop must have stopped but still exist. *service may be zeroed. */
 void gossip_service_close(struct gossip_service *service);
 
-/* Loads --cluster.secret-key-file. Returns a keyring that the caller owns, or NULL with err. */
-MUST_CHECK struct gossip_keyring *gossip_options_load_keyring(const struct options *flags,
-                                                              struct fs *fs, struct err *err);
+/* Loads a file of gossip keys. Returns a keyring that the caller owns, or NULL with err. */
+MUST_CHECK struct gossip_keyring *gossip_options_load_keyring(struct str path, struct fs *fs,
+                                                              struct err *err);
 
 #endif

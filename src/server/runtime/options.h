@@ -44,6 +44,7 @@ struct alerting_flag_values {
     int64_t silences_max;
     int64_t silences_max_size_bytes;
     int64_t ack_max_age_ms;
+    struct str ack_link_key_file;
     bool log_silences;
     int64_t alerts_gc_interval_ns;
     int64_t alerts_per_alertname_limit;

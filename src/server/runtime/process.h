@@ -17,6 +17,8 @@
 #include "server/runtime/options.h"
 #include "server/runtime/reload.h"
 
+struct ack_link_keys;
+
 struct process {
     const struct options *options;
     struct features features;
@@ -27,8 +29,9 @@ struct process {
     struct fs *fs;
     struct loop *loop; /* The main thread's loop. */
     struct reload *reload;
-    struct load_status *load_status; /* NULL in the metrics process. */
-    struct web_access *web;          /* The web configuration. */
+    struct load_status *load_status;     /* NULL in the metrics process. */
+    struct web_access *web;              /* The web configuration. */
+    struct ack_link_keys *ack_link_keys; /* NULL without the Alertmanager component. */
     struct metric_registry *registry;
     struct memory_policy *memory;
 

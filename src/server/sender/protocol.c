@@ -58,6 +58,7 @@ enum {
     NOTIFICATION_NOW,
     NOTIFICATION_VALUE,
     NOTIFICATION_NONCE,
+    NOTIFICATION_ACK_LINK,
     NOTIFICATION_FIELDS
 };
 enum {
@@ -351,6 +352,7 @@ static void write_notification(struct buf *out, const struct notification *notif
     pb_write_u64(out, NOTIFICATION_REASON, notification->reason);
     write_origin(out, &notification->origin);
     pb_write_str(out, NOTIFICATION_EXTERNAL_URL, notification->external_url);
+    pb_write_str(out, NOTIFICATION_ACK_LINK, notification->ack_link);
     write_time(out, NOTIFICATION_NOW, notification->now);
     write_values(out, NOTIFICATION_VALUE, notification->data, notification->data_count);
     pb_write_str(out, NOTIFICATION_NONCE,
@@ -375,6 +377,7 @@ static struct notification *read_notification(struct str message, const struct m
     notification->reason = (enum notify_reason)pb_u64(&fields[NOTIFICATION_REASON]);
     notification->origin = read_origin(arena, fields[NOTIFICATION_ORIGIN].bytes);
     notification->external_url = arena_str(arena, fields[NOTIFICATION_EXTERNAL_URL].bytes);
+    notification->ack_link = arena_str(arena, fields[NOTIFICATION_ACK_LINK].bytes);
     notification->now = read_time(fields[NOTIFICATION_NOW].bytes);
     notification->data = read_values(arena, message, NOTIFICATION_VALUE, &notification->data_count);
     const struct str nonce = fields[NOTIFICATION_NONCE].bytes;

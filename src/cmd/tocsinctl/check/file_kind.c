@@ -74,9 +74,10 @@ static bool is_extensions(const struct yaml_node *root)
     static const char *const sections[] = { "global", "receivers", "heartbeats", "scrape_configs",
                                             NULL };
     static const char *const definitions[] = { "_configs", NULL };
-    static const char *const settings[] = { "fallback",           "rotation",     "announce",
-                                            "escalation",         "mute_action",  "message_style",
-                                            "substitute_message", "series_limit", NULL };
+    static const char *const settings[] = { "fallback",           "rotation",    "announce",
+                                            "escalation",         "mute_action", "message_style",
+                                            "substitute_message", "ack_link",    "ack_link_url",
+                                            "series_limit",       NULL };
     if (count_keys(root, sections) != root->n ||
         has_integration(yaml_get(root, STR("receivers"))) ||
         has_item_key(root, "scrape_configs", definitions))

@@ -176,6 +176,7 @@ static bool perform_operation(struct api_op *operation)
         break;
     case API_NFLOG:
     case API_ALERT_SNAPSHOT:
+    case API_ACK_LINK:
     case API_HEARTBEATS:
     case API_TESTED:
     case API_COLLECT:
