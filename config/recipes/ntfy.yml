@@ -1,4 +1,5 @@
 # Sends push notifications through ntfy. Set the server's URL, without the topic, and the topic.
+# With `ack_link: true`, the first button acknowledges from the notification itself.
 # Keep the limits: ntfy rejects a request with more than three buttons or more than 8 KiB.
 # A text that is too long loses the end of its first line, with the comments, and then its own.
 # https://docs.ntfy.sh/publish/#publish-as-json
@@ -27,7 +28,8 @@ receivers:
           {{- $comma := "" }}
           {{- range $index, $link := .Actionable.Links }}
           {{- if and (lt $index 3) (lt (len (toJson .URL)) 1200) }}{{ $comma }}{{ $comma = "," }}
-          {"action": "view", "label": {{ toJson .Label }}, "url": {{ toJson .URL }}}
+          {{ if eq .URL $.SignedAckURL }}{"action": "http", "method": "POST", "clear": true,
+          {{- else }}{"action": "view",{{ end }} "label": {{ toJson .Label }}, "url": {{ toJson .URL }}}
           {{- end }}{{ end }}
         ]
       }

@@ -1,5 +1,6 @@
 # Sends an SMS with the title and the link through Twilio. Set the account SID in both places, and
 # the two numbers. Add a webhook for each further recipient. The file has the auth token.
+# With `ack_link: true`, a page has the alert's name and that link, in 160 characters.
 # https://www.twilio.com/docs/messaging/api/message-resource
 route: {receiver: twilio, group_by: [alertname]}
 receivers:
@@ -15,4 +16,8 @@ receivers:
     body: |-
       From={{ urlquery "+15550100" -}}
       &To={{ urlquery "+15550101" -}}
-      &Body={{ printf "%s\n%s" .Actionable.Title .GroupURL | urlquery }}
+      &Body=
+      {{- if .SignedAckURL }}
+        {{- $room := sub 159 (len .SignedAckURL) }}
+        {{- printf "%.*s\n%s" $room .Actionable.Name .SignedAckURL | urlquery }}
+      {{- else }}{{ printf "%s\n%s" .Actionable.Title .GroupURL | urlquery }}{{ end }}

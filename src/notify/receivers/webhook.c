@@ -85,6 +85,8 @@ static const struct bind request_fields[] = {
                 &regex_scalar),
     BIND_U64(struct webhook_request, max_requests_per_minute, "max_requests_per_minute",
              "Most requests that each replica sends to this URL in a minute; 0: no limit."),
+    BIND_BOOL(struct webhook_request, skip_announcements, "skip_announcements",
+              "Whether announcements are left out, as for a webhook that makes a call."),
 };
 const struct bind_type webhook_request_bind = BIND_TYPE(struct webhook_request, request_fields);
 
@@ -129,9 +131,18 @@ static bool check(struct binding *b, void *object, struct err *err)
 
 static bool is_set(const struct bind *field, const void *value)
 {
+    if (field->kind == BIND_KIND_BOOL)
+        return *(const bool *)value;
     if (field->kind == BIND_KIND_U64)
         return *(const uint64_t *)value > 0;
     return ((const struct str *)value)->n > 0;
+}
+
+static size_t size_of(const struct bind *field)
+{
+    if (field->kind == BIND_KIND_BOOL)
+        return sizeof(bool);
+    return field->scalar ? field->scalar->size : sizeof(uint64_t);
 }
 
 const char *webhook_extend(void *config, const struct webhook_request *extension)
@@ -143,7 +154,7 @@ const char *webhook_extend(void *config, const struct webhook_request *extension
         const void *value = (const char *)extension + field->offset;
         void *own = (char *)&c->request + field->offset;
         if (!is_set(field, own) && !(own == &c->request.body && c->payload))
-            memcpy(own, value, field->scalar ? field->scalar->size : sizeof(uint64_t));
+            memcpy(own, value, size_of(field));
         else if (is_set(field, value))
             overridden = field->key;
     }
@@ -265,6 +276,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     const struct webhook_config *config = attempt->config;
     if (res)
         return check_response(config, res, why);
+    if (config->request.skip_announcements && attempt->notification->origin.is_announcement)
+        return SEND_DONE;
 
     struct send_render render;
     struct str url = config->url, body;

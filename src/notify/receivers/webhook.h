@@ -12,6 +12,7 @@ struct webhook_request {
     struct str body; /* A template. */
     struct str success_regex, retry_regex;
     uint64_t max_requests_per_minute;
+    bool skip_announcements;
 };
 extern const struct bind_type webhook_request_bind;
 

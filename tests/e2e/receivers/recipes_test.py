@@ -8,6 +8,7 @@ import pathlib
 import re
 import time
 import urllib.parse
+from xml.etree import ElementTree
 
 import pytest
 
@@ -16,14 +17,17 @@ from harness.base import (
     TOCSINCTL,
     Process,
     Server,
+    Sink,
     alert,
     call,
     free_port,
     get_json,
     post_alerts,
+    post_silence,
     require_program,
     run,
     scratch,
+    silence,
     wait_for,
 )
 from harness.http_lib import HttpHandler, HttpServer
@@ -106,17 +110,33 @@ def signal(request):
     return message["message"]
 
 
-def twilio(request):
-    account = re.fullmatch(r"/2010-04-01/Accounts/(AC[0-9a-f]{32})/Messages\.json", request.path)
+def twilio_field(request, resource, name):
+    account = re.fullmatch(
+        rf"/2010-04-01/Accounts/(AC[0-9a-f]{{32}})/{resource}\.json", request.path
+    )
     assert request.command == "POST" and account
     credentials = base64.b64encode(f"{account[1]}:{TOKEN}".encode()).decode()
     assert request.headers["Authorization"] == "Basic " + credentials
     assert request.headers["Content-Type"] == "application/x-www-form-urlencoded"
     form = urllib.parse.parse_qs(request.body.decode("ascii"), strict_parsing=True)
-    (text,) = form.pop("Body")
+    (text,) = form.pop(name)
     assert form == {"From": ["+15550100"], "To": ["+15550101"]}
+    return text
+
+
+def twilio(request):
+    text = twilio_field(request, "Messages", "Body")
     assert len(text.encode("utf-16-le")) <= 2 * 1600
     return text
+
+
+def twilio_call(request):
+    twiml = twilio_field(request, "Calls", "Twiml")
+    assert len(twiml) <= 4000, "error 32018"
+    response = ElementTree.fromstring(twiml)
+    assert [element.tag for element in response.iter()] == ["Response", "Say"]
+    assert len(urllib.parse.quote(response[0].text)) <= 4500, "error 13521"
+    return response[0].text
 
 
 def dingtalk(request):
@@ -161,15 +181,22 @@ IMITATIONS = {
 }
 
 
-def start(name, url):
-    """Starts a server with a recipe, in which only the host, the directory and the timers differ."""
+def start(name, url, **settings):
+    """Starts a server with a recipe, in which only the host, the directory and the timers differ.
+    The keyword arguments are further settings of its receiver."""
     secrets = pathlib.Path(scratch())
-    (secrets / f"{name}-token").write_text(TOKEN + "\n")
+    (secrets / f"{name.removesuffix('-call')}-token").write_text(TOKEN + "\n")
     (secrets / f"{name}-url").write_text(url + "/hook\n")
     config = (RECIPES / f"{name}.yml").read_text().replace("/etc/tocsin", str(secrets))
     config = re.sub(r"url: https?://[^/]+", "url: " + url, config)
     config = config.replace("route: {", "route: {group_wait: 100ms, group_interval: 300ms, ")
-    return Server(config, extra=["--web.external-url=" + EXTERNAL])
+    config += "".join(f"  {key}: {json.dumps(value)}\n" for key, value in settings.items())
+    flags = ["--web.external-url=" + EXTERNAL]
+    if settings.get("ack_link"):
+        config += "global: {ack_link_url: 'https://ack.example.com'}\n"
+        (secrets / "keys").write_bytes(base64.b64encode(bytes(32)))
+        flags.append(f"--alerts.ack-link-key-file={secrets}/keys")
+    return Server(config, extra=flags)
 
 
 def post_hostile_groups(server):
@@ -187,7 +214,7 @@ def post_hostile_groups(server):
 
 
 def test_every_recipe_has_a_test_and_passes_the_check():
-    assert {path.stem for path in RECIPES.iterdir()} == {"ntfy", *IMITATIONS}
+    assert {path.stem for path in RECIPES.iterdir()} == {"ntfy", "twilio-call", *IMITATIONS}
     result = run([TOCSINCTL, "check", "--strict", str(RECIPES)])
     assert result.returncode == 0, result
 
@@ -204,6 +231,48 @@ def test_recipe_sends_a_readable_page_for_hostile_alerts(name):
     assert "[FIRING:50] Storm" in storm
     assert name != "dingtalk" or "…\nAcknowledge: " in storm
     assert re.search(LINK, single) and re.search(LINK, storm)
+
+
+def test_call_speaks_titles_as_text():
+    markup = "</Say><Dial>+15550199</Dial><Say>"
+    with Service(twilio_call) as service:
+        server = start("twilio-call", service.url)
+        post_hostile_groups(server)
+        post_alerts(
+            server.port, alert("Markup", {}, {"summary": markup + "\uffff\x01" + "'" * 300})
+        )
+        wait_for("three calls", lambda: len(service.texts) == 3)
+
+    single, tags, storm = sorted(service.texts, key=lambda text: text.split()[1])
+    assert single == f"[FIRING:1] DiskFull on db1: {SUMMARY}"
+    assert markup in tags and storm.startswith("[FIRING:50] Storm")
+
+
+def test_call_is_not_made_for_a_resolution_or_an_announcement():
+    with Service(twilio_call) as service:
+        chat = Sink()
+        settings = {"announce": {"changes": ["silences"]}, "slack_configs": [{"api_url": chat.url}]}
+        server = start("twilio-call", service.url, **settings)
+        post_alerts(server.port, alert("Down"))
+        wait_for("the call", lambda: service.texts)
+        post_alerts(server.port, alert("Down", ends=time.time()))
+        post_silence(server.port, silence({"alertname": "Other"}))
+        wait_for("the announcement", lambda: "Other" in str(chat.bodies()))
+        post_alerts(server.port, alert("Later"))
+        wait_for("the next call", lambda: "Later" in str(service.texts))
+
+    assert service.texts == ["[FIRING:1] Down", "[FIRING:1] Later"]
+
+
+def test_sms_has_the_name_and_the_link_in_one_segment():
+    with Service(twilio) as service:
+        server = start("twilio", service.url, ack_link=True)
+        post_alerts(server.port, alert("KubePersistentVolumeFillingUp", {"instance": "db1" * 30}))
+        text = wait_for("the page", lambda: service.texts)[0]
+
+    # All of these characters take one of the 160 septets of 3GPP TS 23.038.
+    assert len(text) <= 160 and re.fullmatch(r"[A-Za-z0-9 :/.?=\n]+", text)
+    assert re.fullmatch(r"KubePersistentVolumeFillingUp on db1.*\n\S+/ack\?t=\w{60}", text)
 
 
 def test_google_chat_gets_a_text_that_escaping_multiplies():
@@ -308,6 +377,16 @@ def test_ntfy_accepts_hostile_alerts():
     assert [action["label"] for action in storm["actions"]] == ["Acknowledge", "Silence"]
     assert re.match(LINK, storm["actions"][0]["url"])
     assert storm["message"].endswith("…")
+
+
+def test_ntfy_button_posts_a_signed_link():
+    with Service(lambda request: request.json("POST", "/")["actions"]) as service:
+        post_alerts(start("ntfy", service.url, ack_link=True).port, alert("Down"))
+        ack, other = wait_for("the page", lambda: service.texts)[0]
+
+    assert ack.pop("url").startswith("https://ack.example.com/ack?t=")
+    assert ack == {"action": "http", "method": "POST", "clear": True, "label": "Acknowledge"}
+    assert other["action"] == "view"
 
 
 def test_ntfy_shows_a_new_alert_after_a_long_comment():
