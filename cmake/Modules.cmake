@@ -38,7 +38,8 @@ endfunction()
 # `tocsinctl init` writes these files.
 file(GLOB_RECURSE TOCSIN_EMBED_cmd_tocsinctl RELATIVE ${PROJECT_SOURCE_DIR} CONFIGURE_DEPENDS
   deploy/starter/config/*)
-list(APPEND TOCSIN_EMBED_cmd_tocsinctl deploy/starter/deploy deploy/starter/install)
+list(APPEND TOCSIN_EMBED_cmd_tocsinctl deploy/starter/deploy deploy/starter/install
+  deploy/starter/proxy/haproxy.cfg)
 
 read_module_file(src/modules.txt MODULES)
 set(ALL_LIBRARIES "")

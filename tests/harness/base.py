@@ -62,7 +62,8 @@ os.environ["PATH"] = os.pathsep.join(
         "/sbin",
     ]
 )
-os.environ["PATH"] += os.pathsep + os.path.join(ROOT, "build", "ntfy", "bin")
+for _name in ("ntfy", "haproxy"):
+    os.environ["PATH"] += os.pathsep + os.path.join(ROOT, "build", _name, "bin")
 
 # The scripts that tests start, such as the chaos test and staging, import this package too.
 os.environ["PYTHONPATH"] = os.pathsep.join([f"{ROOT}/tests", f"{ROOT}/tools"])

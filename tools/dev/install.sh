@@ -230,6 +230,22 @@ fetch_registry() {
     (cd build/registry && apt-get download docker-registry && dpkg-deb --extract ./*.deb .) >build/registry.log 2>&1 || true
 }
 
+# Debian's HAProxy would start a service too. The test of the proxy for links is skipped without it.
+fetch_haproxy() {
+    ! have haproxy && [ ! -e build/haproxy/bin/haproxy ] && have apt-get || return 0
+    echo "Unpacking Debian's HAProxy into build/haproxy."
+    mkdir -p build/haproxy/bin
+    local package libraries_path
+    libraries_path=$root/build/haproxy/usr/lib/$(uname -m)-linux-gnu
+    (
+        cd build/haproxy &&
+            apt-get install --simulate --no-install-recommends haproxy | awk '/^Inst/ {print $2}' | xargs apt-get download &&
+            for package in ./*.deb; do dpkg-deb --extract "$package" .; done &&
+            printf '#!/bin/sh\nLD_LIBRARY_PATH="%s" exec "%s" "$@"\n' "$libraries_path" "$PWD/usr/sbin/haproxy" >bin/haproxy &&
+            chmod +x bin/haproxy
+    ) >build/haproxy.log 2>&1 || true
+}
+
 # Debian has no Alerta, and its PostgreSQL would start a service. The test with Alerta is skipped without them.
 fetch_alerta() {
     fetch_optional postgresql postgresql=17
@@ -269,6 +285,7 @@ setup_extended() {
     setup_gate
     install "${extended_packages[@]}"
     fetch_program oauth2-proxy
+    fetch_haproxy
 }
 
 setup_long() {

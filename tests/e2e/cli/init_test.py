@@ -68,6 +68,24 @@ def test_each_receiver_passes_the_check_and_keeps_its_secret_apart(tmp_path, rec
     ]
 
 
+def test_ack_name_adds_links_and_a_proxy(tmp_path):
+    init(tmp_path / "new", "--replica=10.0.0.1,b", "--ack-name=Ack.example.org", HOOK)
+    check_strictly(tmp_path / "new")
+    config = yaml.safe_load((tmp_path / "new/config/tocsin.yml").read_text())
+    assert config["global"]["ack_link_url"] == "https://ack.example.org"
+    assert config["receivers"][0]["ack_link"]
+    proxy = (tmp_path / "new/proxy/haproxy.cfg").read_text()
+    assert re.findall(r"server (\S+) \1:9090", proxy) == ["10.0.0.1", "b"]
+    assert "verifyhost b\n" in proxy and "example.com" not in proxy
+
+    for flags, error in (
+        (["--replica=10.0.0.1", "--ack-name=ack"], "--shared-name"),
+        (["--replica=a", "--ack-name=a;b"], "not a DNS name"),
+    ):
+        assert error in run([TOCSINCTL, "init", tmp_path / "other", HOOK, *flags]).stderr
+        assert not (tmp_path / "other").exists()
+
+
 def test_warnings_can_have_their_own_receiver(tmp_path):
     init(tmp_path, "--replica=a", HOOK, "--warning-receiver=email:smtp://me:pw@mail/a@example.org")
     check_strictly(tmp_path)

@@ -14,6 +14,8 @@
 #include "cmd/tocsinctl/embedded.h"
 #include "io/net/tls_issue.h"
 
+#include <arpa/inet.h>
+
 enum { GOSSIP_KEY_BYTES = 32, PASSWORD_RANDOM_BYTES = 18 };
 
 #define EMBEDDED(name) { (const char *)embedded_##name, sizeof embedded_##name }
@@ -73,6 +75,16 @@ struct str init_common_name(const struct init_cluster *cluster)
     return cluster->shared_name.n ? cluster->shared_name : cluster->replicas.v[0];
 }
 
+struct str init_certified_name(struct arena *arena, const struct init_cluster *cluster)
+{
+    for (size_t i = 0; i <= cluster->replicas.n; i++) {
+        const struct str name = i == 0 ? init_common_name(cluster) : cluster->replicas.v[i - 1];
+        if (inet_pton(AF_INET, arena_cstr(arena, name), &(struct in_addr){ 0 }) != 1)
+            return name;
+    }
+    return STR_EMPTY;
+}
+
 /* Returns the settings so that they continue an item of a list. */
 static struct str indented_settings(struct arena *arena, const struct init_receiver *receiver)
 {
@@ -90,6 +102,46 @@ static struct init_file *find_file(struct init_files *files, const char *path)
         i++;
     ASSERT(i < files->n);
     return &files->v[i];
+}
+
+/* Returns the text with further lines after the one that starts with `start`. */
+static struct str insert_after(struct arena *arena, struct str text, struct str start,
+                               struct str lines)
+{
+    const size_t at = str_find(text, start);
+    ASSERT(at != STR_NPOS);
+    const size_t end = at + str_find_byte(str_from(text, at), '\n') + 1;
+    const struct str parts[] = { str_sub(text, 0, end), lines, str_from(text, end) };
+    return arena_concat(arena, parts, ARRAY_LEN(parts));
+}
+
+static void add_ack_links(struct arena *arena, const struct init_cluster *cluster,
+                          struct init_files *files)
+{
+    struct init_file *config = find_file(files, "config/tocsin.yml");
+    config->text = insert_after(
+        arena, config->text, STR("  message_style:"),
+        arena_printf(arena, "  ack_link_url: https://%.*s\n", STR_ARG(cluster->ack_name)));
+    config->text =
+        insert_after(arena, config->text, STR("- name: team"),
+                     STR("  ack_link: true  # Its readers need no login to acknowledge.\n"));
+
+    /* The line of a server has its name and its address. */
+    struct str *servers = arena_alloc_array(arena, cluster->replicas.n, sizeof *servers);
+    for (size_t i = 0; i < cluster->replicas.n; i++)
+        servers[i] = arena_printf(arena, "%.*s %.*s", STR_ARG(cluster->replicas.v[i]),
+                                  STR_ARG(cluster->replicas.v[i]));
+
+    const struct str certified = init_certified_name(arena, cluster);
+    const struct replacement replacements[] = {
+        { STR("replica.example.com replica.example.com"), { servers, cluster->replicas.n } },
+        { STR("ack.example.com"), { &cluster->ack_name, 1 } },
+        { STR("certified.example.com"), { &certified, 1 } },
+    };
+    init_files_add(files, "proxy/", 0777, STR_EMPTY);
+    init_files_add(files, "proxy/haproxy.cfg", 0666,
+                   replace_examples(arena, (struct str)EMBEDDED(haproxy_cfg), replacements,
+                                    ARRAY_LEN(replacements)));
 }
 
 static void add_starter(struct arena *arena, const struct init_cluster *cluster, struct str token,
@@ -226,6 +278,8 @@ bool init_files_create(struct ctl *ctl, const struct init_cluster *cluster, stru
         return false;
 
     add_starter(arena, cluster, token, files);
+    if (cluster->ack_name.n > 0)
+        add_ack_links(arena, cluster, files);
 
     init_files_add(files, "secrets/", 0700, STR_EMPTY);
     init_files_add(files, "secrets/.gitignore", 0600, STR("*\n"));

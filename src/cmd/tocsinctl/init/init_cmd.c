@@ -17,7 +17,7 @@ enum { HOST_NAME_BYTES_MAX = 253 };
 
 struct init_flags {
     struct str_list replicas, hosts, websites;
-    struct str shared_name, receiver, warning_receiver, directory;
+    struct str shared_name, ack_name, receiver, warning_receiver, directory;
 };
 
 static const struct flag init_flags[] = {
@@ -39,6 +39,10 @@ static const struct flag init_flags[] = {
     CTL_FLAG(STR, struct init_flags, shared_name, "shared-name", 0, NULL,
              "DNS name that points to all replicas. Links in notifications use it, so that they "
              "work after their sender has failed.",
+             .placeholder = "HOST"),
+    CTL_FLAG(STR, struct init_flags, ack_name, "ack-name", 0, NULL,
+             "Public DNS name for links that acknowledge without a login. Adds them to the "
+             "notifications, and writes the configuration of an HAProxy that publishes only those.",
              .placeholder = "HOST"),
 };
 static const struct command_arg init_args[] = {
@@ -167,6 +171,17 @@ static bool add_websites(struct ctl *ctl, struct str list, struct unique_list *w
     return add_website(ctl, str_trim(str_from(list, start)), websites);
 }
 
+static bool check_ack_name(struct ctl *ctl, const struct init_cluster *cluster)
+{
+    if (cluster->ack_name.n == 0)
+        return true;
+    if (!init_check_host_name(ctl, "ack-name", cluster->ack_name))
+        return false;
+    return init_certified_name(ctl->arena, cluster).n > 0 ||
+           ctl_reject(ctl, "--ack-name: HAProxy can verify a replica only by a DNS name",
+                      "Add a DNS name with --shared-name.");
+}
+
 static bool read_flags(struct ctl *ctl, const struct init_flags *flags,
                        struct init_cluster *cluster)
 {
@@ -181,9 +196,11 @@ static bool read_flags(struct ctl *ctl, const struct init_flags *flags,
     cluster->replicas = (struct str_list){ cluster->hosts.v, replicas_count };
     cluster->websites = finish_list(&websites);
     cluster->shared_name = arena_lower(ctl->arena, flags->shared_name);
+    cluster->ack_name = arena_lower(ctl->arena, flags->ack_name);
     return ok && (replicas_count > 0 || init_check_host_name(ctl, "replica", STR_EMPTY)) &&
            (cluster->shared_name.n == 0 ||
             init_check_host_name(ctl, "shared-name", cluster->shared_name)) &&
+           check_ack_name(ctl, cluster) &&
            init_receiver_parse(ctl, "receiver", flags->receiver, &cluster->receiver) &&
            (flags->warning_receiver.n == 0 ||
             init_receiver_parse(ctl, "warning-receiver", flags->warning_receiver,
@@ -232,6 +249,9 @@ static void print_next_steps(struct ctl *ctl, const struct init_cluster *cluster
                "The web UI is at https://%.*s:9090 and the user is admin.\n"
                "Browsers and phones must trust secrets/ca.crt.\n",
                STR_ARG(directory), STR_ARG(word), STR_ARG(word), STR_ARG(name));
+    if (cluster->ack_name.n > 0)
+        buf_printf(&ctl->out, "\nFor the links to %.*s, install proxy/haproxy.cfg as it says.\n",
+                   STR_ARG(cluster->ack_name));
 }
 
 static void print_json(struct ctl *ctl, struct str directory, const struct init_files *files)

@@ -22,6 +22,7 @@ struct init_cluster {
     struct str_list hosts; /* Includes the replicas. */
     struct str_list websites;
     struct str shared_name; /* May be empty. */
+    struct str ack_name;    /* The public name of the proxy for links. May be empty. */
     struct init_receiver receiver;
     struct init_receiver warning_receiver; /* Its key is empty if there is none. */
 };
@@ -52,6 +53,9 @@ MUST_CHECK bool init_receiver_parse(struct ctl *ctl, const char *flag, struct st
 
 /* Returns the shared name, or else the first replica. The certificate of every replica has it. */
 struct str init_common_name(const struct init_cluster *cluster);
+
+/* Returns a DNS name that the certificate of every replica has, or an empty string. */
+struct str init_certified_name(struct arena *arena, const struct init_cluster *cluster);
 
 /* Generates the secrets and the content of all files. `directory` is their absolute location. */
 MUST_CHECK bool init_files_create(struct ctl *ctl, const struct init_cluster *cluster,
