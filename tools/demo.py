@@ -15,6 +15,7 @@ removed on exit.
 """
 
 import argparse
+import base64
 import contextlib
 import ctypes
 import http.client
@@ -45,6 +46,10 @@ WEB_PORTS = (9090, 9091, 9092)
 ALERTMANAGER_PORT = 9093
 NODE_EXPORTER_PORT = 9100
 EXAMPLE_PATH = "/example/"  # The receivers of the example alerts post below this path.
+
+# The example's receiver "on-call" rotates between these, whose pages have a link to acknowledge.
+MEMBERS = ("first", "second")
+LINKED_ALERT = "KubePersistentVolumeFillingUp"
 
 # Without coordination, the next replica would send a notification this much later than the first.
 PEER_TIMEOUT_SECONDS = 2
@@ -269,7 +274,10 @@ class WebhookHandler(QuietHandler):
     def do_POST(self):
         notification = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         if self.path.startswith(EXAMPLE_PATH):
-            self.server.examples.update(a["labels"]["alertname"] for a in notification["alerts"])
+            names = [alert["labels"]["alertname"] for alert in notification["alerts"]]
+            self.server.examples.update(names)
+            if self.path.removeprefix(EXAMPLE_PATH) in MEMBERS and LINKED_ALERT in names:
+                self.server.ack_link = notification["tocsin"].get("ackURL")
         else:
             self.server.record(notification)
         self.respond(status=401 if self.path == EXAMPLE_PATH + example.FAILING_RECEIVER else 200)
@@ -277,7 +285,7 @@ class WebhookHandler(QuietHandler):
 
 class Webhook(http.server.ThreadingHTTPServer):
     """Prints each notification and records its status and alert name in `received`. For the
-    example alerts, it only collects the alert names in `examples`.
+    example alerts, it only collects the alert names in `examples`, and one link in `ack_link`.
     """
 
     def __init__(self, port, replicas):
@@ -285,6 +293,7 @@ class Webhook(http.server.ThreadingHTTPServer):
         self.senders = {replica.url: replica.name for replica in replicas}
         self.received = []
         self.examples = set()
+        self.ack_link = None
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def record(self, notification):
@@ -321,7 +330,13 @@ def make_exporter(port, directory):
 def example_sections(webhook):
     """Returns the text that replaces the line "receivers:", which follows the root route."""
     route = {"matchers": ['cluster="example"'], **example.ROUTE}
-    receivers = example.receivers(f"http://{HOST}:{webhook.server_port}{EXAMPLE_PATH}")
+    url = f"http://{HOST}:{webhook.server_port}{EXAMPLE_PATH}"
+    rotation = {"start": "2027-01-04 09:00", "every": "1w", "location": "UTC", "receivers": MEMBERS}
+    member = {"message_style": "actionable", "ack_link": True}
+    receivers = [
+        receiver | {"rotation": rotation} if receiver["name"] == "on-call" else receiver
+        for receiver in example.receivers(url)
+    ] + [{"name": name, **member, "webhook_configs": [{"url": url + name}]} for name in MEMBERS]
     return (
         f"  routes: {json.dumps([route])}\n"
         f"inhibit_rules: {json.dumps(example.INHIBIT_RULES)}\n"
@@ -391,20 +406,22 @@ def fire_examples(cluster, webhook):
         http_post(replica.web_port, "/api/v2/alerts", alerts)
     cluster.wait_until(
         "the notifications of the examples",
-        lambda: {example.ACKNOWLEDGED, example.UNDELIVERED} <= webhook.examples,
+        lambda: (
+            webhook.ack_link and {example.ACKNOWLEDGED, example.UNDELIVERED} <= webhook.examples
+        ),
     )
     current = json.loads(http_get(first, "/api/v2/alerts")[1])
     http_post(first, "/api/v2/tocsin/acks", example.acknowledgement(current))
     log(f'{len(alerts)} example alerts with the label cluster="example" are firing.')
 
 
-def print_suggestions(cluster):
+def print_suggestions(cluster, ack_link):
     url = cluster.replicas[0].url
     program = os.path.relpath(Path(cluster.replicas[0].command[0]).with_name("tocsinctl"))
     tocsinctl = shlex.join([os.path.join(".", program), f"--url={url}"])
     print(
         f"""
-Three things to try, in another terminal and in a browser:
+Four things to try, in another terminal and in a browser:
 
   1. Find out why an alert paged nobody. {example.INHIBITED} and {example.UNDELIVERED} have other reasons.
      {tocsinctl} alert why {example.SILENCED}
@@ -412,6 +429,8 @@ Three things to try, in another terminal and in a browser:
      {url}/#/alerts?search=NodeFilesystem
   3. List what is affected, and which alerts are acknowledged or cannot be delivered.
      {tocsinctl} alert list
+  4. Answer a page as the member on duty. Its link needs no login.
+     {ack_link}
 """
     )
 
@@ -429,9 +448,15 @@ def run_example(cluster, ports, config_path):
     if "\nnode_" in http_get(NODE_EXPORTER_PORT, "/metrics")[1]:
         node_targets.append(f"{HOST}:{NODE_EXPORTER_PORT}")
 
+    key_file = cluster.directory / "link.keys"
+    key_file.write_bytes(base64.b64encode(os.urandom(32)))
+    for replica in cluster.replicas:
+        replica.command.append(f"--alerts.ack-link-key-file={key_file}")
+
     write_example_config(
         config_path,
         {
+            "global:": f"global:\n  ack_link_url: {cluster.replicas[-1].url}",
             "localhost:9090": ", ".join(
                 f"{HOST}:{replica.web_port}" for replica in cluster.replicas
             ),
@@ -448,7 +473,7 @@ def run_example(cluster, ports, config_path):
     log(f"Restarted {cluster.replicas[0].name}.")
     fire_examples(cluster, webhook)
     cluster.print_replicas()
-    print_suggestions(cluster)
+    print_suggestions(cluster, webhook.ack_link)
     print(
         f"""Notifications of real alerts appear below. To repeat the failover:
 

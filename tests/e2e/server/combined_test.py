@@ -462,7 +462,7 @@ def read_until(terminal, text):
 
 
 def check_demo_examples(port, output):
-    """Checks the states of the demo's example alerts, and runs the two commands it suggests."""
+    """Checks the states of the demo's example alerts, and follows its suggestions."""
 
     def counts():
         page = get_json(port, "/api/v2/tocsin/groups?filter=cluster=example")
@@ -475,6 +475,10 @@ def check_demo_examples(port, output):
     assert why[why.index("alert why") :] in Path(ROOT, "README.md").read_text()
     assert "Rebuilding the standby" in run(["sh", "-c", why]).stdout
     assert "KubeSchedulerDown" in run(["sh", "-c", listing]).stdout
+
+    link_port, target = re.search(r":(\d+)(/ack\?t=\w+)", output).groups()
+    page = wait_for("the link", lambda: call(int(link_port), "POST", target).body.decode())
+    assert re.search("acknowledged by (first|second)", page), page
 
 
 def test_demo_cluster_stays_up_on_a_terminal():
