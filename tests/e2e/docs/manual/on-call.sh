@@ -17,3 +17,9 @@ expect '^secondary .*Europe/Berlin'
 run 'oncall override'
 prints 'third  *Mon 2030-08-05 09:00  *Mon 2030-08-19 09:00' tocsinctl oncall
 eventually grep -q OverrideCreated notifications
+
+{
+    echo 'route: {receiver: first}'
+    block 'ack_link_url'
+} >links.yml
+tocsinctl check links.yml
