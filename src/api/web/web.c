@@ -967,7 +967,7 @@ bool web_identify_url(void *arg, const struct http_request *req, struct access_i
 static bool authorize_link(const struct web *web, struct api_call *call)
 {
     if (!has_ack_links(web)) {
-        http_respond_not_found(call->res);
+        http_respond_error(call->res, 404, STR("This server has no ack_link_url."));
         return false;
     }
     if (access_permits(&call->access, ACCESS_LINK) && has_valid_link(web, call->req))

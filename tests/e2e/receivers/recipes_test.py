@@ -251,7 +251,8 @@ def test_call_speaks_titles_as_text():
 def test_call_is_not_made_for_a_resolution_or_an_announcement():
     with Service(twilio_call) as service:
         chat = Sink()
-        settings = {"announce": {"changes": ["silences"]}, "slack_configs": [{"api_url": chat.url}]}
+        settings = {"discord_configs": [{"webhook_url": chat.url}]}
+        settings["announce"] = {"changes": ["silences"]}
         server = start("twilio-call", service.url, **settings)
         post_alerts(server.port, alert("Down"))
         wait_for("the call", lambda: service.texts)
