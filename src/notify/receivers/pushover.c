@@ -94,10 +94,19 @@ static struct str render_priority(struct send_render *render, const struct pusho
     return STR_EMPTY;
 }
 
+/* The text has little room, so it does not repeat the link that has a field of its own. */
 static struct str styled_text(struct send_render *render)
 {
-    const struct pushover_config *config = render->attempt->config;
-    return send_styled_text(render, MESSAGE_PUSHOVER, config->title);
+    struct send_attempt *attempt = render->attempt;
+    const struct pushover_config *config = attempt->config;
+    struct message message = *send_styled_message(render);
+    if (send_styled_field(attempt, config->url))
+        message.links[MESSAGE_LINK_PAGE].url = STR_EMPTY;
+
+    unsigned parts = MESSAGE_WITH_LINKS;
+    if (!send_styled_field(attempt, config->title))
+        parts |= MESSAGE_WITH_TITLE;
+    return message_text(attempt->arena, &message, MESSAGE_PUSHOVER, parts);
 }
 
 /* Returns the first link of the message. One that is too long would not work if it were cut. */

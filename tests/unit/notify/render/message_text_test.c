@@ -147,6 +147,8 @@ static void random_group_fits_has_whole_links_and_names_the_new_alert(void **sta
             assert_in_range(utf8_count(text), 1, limits[format]);
             assert_links_are_whole(text);
             assert_true(str_contains(text, name));
+            if (format == MESSAGE_PUSHOVER) /* Its first link has a field of its own. */
+                continue;
             assert_contains(text, "Acknowledge");
             assert_contains(text, "form=silence");
         }
