@@ -6,6 +6,10 @@
 
 static constexpr wall_ms NEVER = INT64_MIN;
 
+/* The most by which unbroken_failure_time() makes the times of one scrape differ between
+ * replicas. */
+static constexpr int64_t FAILURE_SPREAD_MS = 63;
+
 struct unbroken_series {
     struct series base;
     struct unbroken_set *set;
@@ -41,13 +45,15 @@ static bool charge(struct unbroken_view *view, struct err *err)
 
 enum verdict { VERDICT_UNKNOWN, VERDICT_NO_TARGET, VERDICT_FAILS, VERDICT_WORKS };
 
-/* Finds the targets with some labels that were scraped at the time of a marker, and decides whether
- * all of them have failed from then until before `until`. */
+/* Finds the targets with some labels that were scraped within slack_ms of a marker, and decides
+ * whether all of them have failed from then until before `until`. */
 static bool ask_targets(struct unbroken_view *view, struct labels labels, wall_ms marker_at,
-                        wall_ms until, enum verdict *verdict, struct err *err)
+                        int64_t slack_ms, wall_ms until, enum verdict *verdict, struct err *err)
 {
-    const uint64_t key = labels_fingerprint(labels) ^
-                         str_hash(str_of((const char *)&until, sizeof until), (uint64_t)marker_at);
+    const wall_ms from = marker_at - slack_ms;
+    const int64_t times[] = { from, marker_at, until };
+    const uint64_t key =
+        str_hash(str_of((const char *)times, sizeof times), labels_fingerprint(labels));
     *verdict = (enum verdict)int_map64_get(&view->verdicts, key);
     if (*verdict != VERDICT_UNKNOWN)
         return true;
@@ -61,7 +67,7 @@ static bool ask_targets(struct unbroken_view *view, struct labels labels, wall_m
                                                      .name = labels.v[i].name,
                                                      .value = labels.v[i].value };
 
-    const struct select_hints hints = { .mint = marker_at, .maxt = until - 1, .unsorted = true };
+    const struct select_hints hints = { .mint = from, .maxt = until - 1, .unsorted = true };
     struct series_set *set;
     if (!querier_select(view->snapshot, &matchers, &hints, &set, err))
         return false;
@@ -73,10 +79,10 @@ static bool ask_targets(struct unbroken_view *view, struct labels labels, wall_m
     *verdict = VERDICT_NO_TARGET;
     while ((ok = series_set_next(set, &target, err)) && target && *verdict != VERDICT_WORKS) {
         columns_reset(&up);
-        ok = series_read(target, marker_at, until - 1, &up, err);
+        ok = series_read(target, from, until - 1, &up, err);
         if (!ok)
             break;
-        if (up.n == 0 || up.t[0] != marker_at)
+        if (up.n == 0 || up.t[0] > marker_at + slack_ms)
             continue;
 
         /* The staleness marker of a removed target is not 0 either. */
@@ -94,19 +100,25 @@ static bool ask_targets(struct unbroken_view *view, struct labels labels, wall_m
 /* Decides whether a failed scrape has written a marker, and its target has failed ever since.
  *
  * Most series have the job and the instance of their target, which also identifies it in samples
- * that another scraper has written. For the others, only the timestamp of a failure does. */
+ * that another scraper has written. For the others, only the timestamp of a failure does. A marker
+ * that was copied from a peer can lack that peer's `up`, if this replica has its own. */
 static bool target_fails(struct unbroken_view *view, struct labels series, wall_ms marker_at,
                          wall_ms until, bool *fails, struct err *err)
 {
     const struct label target[] = { { STR("instance"), labels_get(series, STR("instance")) },
                                     { STR("job"), labels_get(series, STR("job")) } };
-    enum verdict verdict;
-    if (!ask_targets(view, (struct labels){ target, ARRAY_LEN(target) }, marker_at, until, &verdict,
-                     err))
-        return false;
-    if (verdict == VERDICT_NO_TARGET && marker_at != unbroken_ordinary_time(marker_at) &&
-        !ask_targets(view, (struct labels){}, marker_at, until, &verdict, err))
-        return false;
+    const struct {
+        struct labels labels;
+        int64_t slack_ms;
+    } questions[] = { { { target, ARRAY_LEN(target) }, 0 },
+                      { {}, 0 },
+                      { { target, ARRAY_LEN(target) }, FAILURE_SPREAD_MS } };
+    const size_t count = marker_at == unbroken_ordinary_time(marker_at) ? 1 : ARRAY_LEN(questions);
+    enum verdict verdict = VERDICT_NO_TARGET;
+    for (size_t i = 0; i < count && verdict == VERDICT_NO_TARGET; i++)
+        if (!ask_targets(view, questions[i].labels, marker_at, questions[i].slack_ms, until,
+                         &verdict, err))
+            return false;
     *fails = verdict == VERDICT_FAILS;
     return true;
 }

@@ -418,6 +418,23 @@ static void series_that_ends_beside_a_failure_stays_ended(void **state)
     assert_int_equal(evaluate(1), 'R');
 }
 
+/* This replica has its own sample of `up` for that scrape, so only the marker was copied. */
+static void marker_from_a_peer_holds_if_the_target_fails_here_too(void **state)
+{
+    (void)state;
+    const struct label labels[] = { { STR("__name__"), STR("x") },
+                                    { STR("instance"), STR("db1") },
+                                    { STR("job"), STR("node") } };
+    const struct memory_sample marker = { .t = time_of(1) + 9, .v = stale_nan() };
+    for (int up = 0; up <= 1; up++) {
+        expect((struct settings){ .grace = 5 }, "X", "F");
+        store("up", "db1", "node", 1, up);
+        assert_true(memory_storage_load(fixture.storage, (struct labels){ labels, 3 }, &marker,
+                                        &(struct err){ 0 }));
+        assert_int_equal(evaluate(2), up ? 'R' : 'H');
+    }
+}
+
 /* The alert for db1 is pending (p) at step 0, and its scrape fails at step 1. An alert for db2 can
  * then fire (F) despite the limit of one alert. */
 static void held_alert_has_its_series_and_leaves_room_in_the_limit(void **state)
@@ -645,6 +662,7 @@ int main(void)
         cmocka_unit_test(target_that_did_not_feed_the_alert_does_not_hold_it),
         cmocka_unit_test(aggregated_alert_is_held_while_a_failed_target_explains_it),
         cmocka_unit_test(series_that_ends_beside_a_failure_stays_ended),
+        cmocka_unit_test(marker_from_a_peer_holds_if_the_target_fails_here_too),
         cmocka_unit_test(held_alert_has_its_series_and_leaves_room_in_the_limit),
         cmocka_unit_test(scrape_that_commits_between_the_queries_ends_no_hold),
         cmocka_unit_test(up_is_never_changed),
