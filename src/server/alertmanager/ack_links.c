@@ -22,6 +22,9 @@
 
 #define KEY_PURPOSE "tocsin acknowledgement link 1"
 
+/* The default of the web UI and of tocsinctl. */
+static constexpr int64_t ACK_MS = INT64_C(4) * 3600 * 1000;
+
 static constexpr size_t SLICE_ITEMS = 10'000;
 
 /* A link from further in the future shows that a clock is wrong. Its time then says nothing about
@@ -137,7 +140,8 @@ static void store_ack(struct alert_thread *thread, struct link_request *request)
     struct api_ack_link_op *link = &op->ack_link;
     link->outcome = API_LINK_STORED;
     link->responder = link->receiver;
-    link->expires_at = wire_time_add_ms(op->now, thread->process->options->alerting.ack_max_age_ms);
+    link->expires_at = wire_time_add_ms(
+        op->now, min_i64(ACK_MS, thread->process->options->alerting.ack_max_age_ms));
 
     op->silence.spec = ack_encode(op->arena, &(struct ack_spec){
                                                  .alerts = request->alerts,

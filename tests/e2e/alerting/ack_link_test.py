@@ -101,7 +101,7 @@ def test_link_shows_on_get_and_acknowledges_once_on_post():
     # The proxy's origin is not that of the server, and a stored password must not matter.
     browser = {"Origin": "null", "Sec-Fetch-Site": "cross-site", **bearer("unknown")}
     status, _, body = server.request("POST", target, browser, b"a=b")
-    assert status == 200 and re.search(r"by first\. .* \d\d:\d\d UTC, in 1d\.", body.decode())
+    assert status == 200 and re.search(r"by first\. .* \d\d:\d\d UTC, in 4h\.", body.decode())
     (ack,) = server.acks()
     assert ack["createdBy"] == "first"
     (record,) = server.records(1)
