@@ -282,8 +282,8 @@ def test_extension_does_not_cover_the_next_incident():
 
 
 def test_next_notification_is_sent_when_it_was_announced():
-    """The step falls due during the acknowledgement, so the receiver is notified again at the first
-    flush after its end. Without a step, that takes until repeat_interval has passed."""
+    """The receiver is notified again at the first flush after the end of an acknowledgement, with
+    or without a step that falls due meanwhile."""
     sink = Sink()
     server = Server(f"""
 route:
@@ -299,18 +299,18 @@ receivers: [{{name: pager, webhook_configs: [{{url: "{sink.url}"}}]}}, {{name: m
         incident = get_json(server.port, f"/api/v2/tocsin/incident?filter=alertname%3D{name}")
         return seconds(incident["nextNotificationAt"])
 
-    started = time.time()
     post_alerts(server.port, alert("Stepped"), alert("Plain"))
     wait_for("both notifications", lambda: len(sink.bodies()) == 2, every=0.05)
     [ack_id] = acknowledge(server, "alertname=~.+", "--duration=7s")
     end = seconds(get_json(server.port, f"/api/v2/silence/{ack_id}")["endsAt"])
     assert due("Stepped") == pytest.approx(end, abs=1.1)
-    assert due("Plain") == pytest.approx(started + 4 * 3600, abs=60)
+    assert due("Plain") == pytest.approx(end, abs=1.1)
 
     wait_for("the step to be postponed", lambda: time.time() > end - 2)
     assert due("Stepped") == pytest.approx(end, abs=1.1)
-    wait_for("the notification", lambda: len(sink.bodies()) == 3)
-    assert time.time() >= end and sink.bodies()[2]["groupLabels"] == {"alertname": "Stepped"}
+    wait_for("the notifications", lambda: len(sink.bodies()) == 4)
+    assert time.time() >= end
+    assert {body["groupLabels"]["alertname"] for body in sink.bodies()[2:]} == {"Plain", "Stepped"}
 
 
 def test_silence_without_an_author_is_described_in_whole_sentences():

@@ -84,7 +84,10 @@ def test_successful_test_clears_a_failure_on_all_replicas_and_after_a_restart():
     status = [400]
     sink = Sink(lambda *_: status[0])
     cluster = Cluster(
-        "tocsin", "tocsin", config=CONFIG % sink.url, extra=["--web.enable-admin-api"]
+        "tocsin",
+        "tocsin",
+        config=CONFIG % sink.url,
+        extra=["--web.enable-admin-api", "--alerts.builtin=off"],
     )
     here, other = cluster.nodes
     fail_once(here, other)

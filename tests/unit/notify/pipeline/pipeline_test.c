@@ -636,7 +636,7 @@ static void ack_stops_repeats_until_it_expires(void **state)
     assert_int_equal(fixture.log_records, 2);
 
     run_for_ms(REPEAT_INTERVAL_MS);
-    assert_int_equal(FLUSH_AND_DELIVER(alert), NOTIFY_REASON_REPEAT);
+    assert_int_equal(FLUSH_AND_DELIVER(alert), NOTIFY_REASON_FIRST);
 }
 
 /* The acknowledged alert ends after five repeat intervals without a repeat. Its notification log
