@@ -138,7 +138,14 @@ wall_ms dispatch_derived_due(const struct dispatch *dispatcher, const struct rou
 {
     const struct group *group = dispatch_group_find(dispatcher, route, group_labels);
     const struct alert_slot *slot = alert_store_get(dispatcher->alerts, alert);
-    return group && slot ? due_at(dispatcher, group, slot) : 0;
+    const wall_ms due = group && slot ? due_at(dispatcher, group, slot) : 0;
+    if (!due || !route_is_step_of_member(route))
+        return due;
+
+    /* The step belongs to one duty, which may have changed since the last flush. */
+    const struct duty duty = dispatch_derived_duty_at(
+        dispatcher, group, max_i64(due, wire_time_to_ms(dispatcher->wall)));
+    return duty.is_off || state_of(dispatcher, group, slot).steps.began_at < duty.since ? 0 : due;
 }
 
 /* ---- Escalation timers ---- */
@@ -147,6 +154,15 @@ wall_ms dispatch_derived_due(const struct dispatch *dispatcher, const struct rou
 static bool has_steps(const struct group *group)
 {
     return route_role(group->route)->kind == ROUTE_CONFIGURED && group->route->steps_count > 0;
+}
+
+/* Returns the first step of a member, or NULL if the route is none or has none. */
+static const struct route *first_own_step(const struct dispatch *dispatcher,
+                                          const struct route *route)
+{
+    return route->kind == ROUTE_MEMBER && route->derived_count > 0
+               ? route_tree_at(dispatcher->config.routes, route->derived_first)
+               : NULL;
 }
 
 /* Starts or resumes the timer that an alert has on the route of `timed`, and schedules the steps
@@ -175,12 +191,8 @@ static void start_timer(struct dispatch *dispatcher, const struct group *timed,
 static void start_timers(struct dispatch *dispatcher, const struct group *group)
 {
     const struct route *route = group->route;
-    const struct group *own_step =
-        route->kind == ROUTE_MEMBER && route->derived_count > 0
-            ? dispatch_group_find(dispatcher,
-                                  route_tree_at(dispatcher->config.routes, route->derived_first),
-                                  group->fp)
-            : NULL;
+    const struct route *first = first_own_step(dispatcher, route);
+    const struct group *own_step = first ? dispatch_group_find(dispatcher, first, group->fp) : NULL;
     if (!own_step && !has_steps(group))
         return;
 
@@ -370,6 +382,15 @@ void dispatch_derived_reopen(const struct dispatch *dispatcher, const struct gro
         alert->reopened_at = state.steps.closed_at;
     if (alert->slot->began_at < duty.since)
         alert->reopened_at = max_i64(alert->reopened_at, duty.since);
+
+    /* A member is notified again before its own steps resume. */
+    const struct route *own_step = first_own_step(dispatcher, group->route);
+    if (!own_step)
+        return;
+    const struct alert_route own =
+        alert_reports_route(alert->slot->reports, dispatcher->wall, own_step->state_id);
+    if (own.postponed_step)
+        alert->reopened_at = max_i64(alert->reopened_at, own.steps.closed_at);
 }
 
 void dispatch_derived_complete_spec(const struct dispatch *dispatcher, const struct group *group,

@@ -23,12 +23,12 @@ struct search {
 
 /* What the previews of one group have found so far. */
 struct course {
-    struct group *group;
-    wall_ms at;       /* The flush to preview. */
-    wall_ms change;   /* The next time from which a flush may decide differently. */
-    wall_ms own_at;   /* The next flush that the group asks for itself. */
-    bool is_later;    /* An earlier flush has dealt with the resolved alerts. */
-    bool was_omitted; /* A notification has left out the wanted alerts, which are then news. */
+    struct group *group; /* A copy. */
+    wall_ms at;          /* The flush to preview. */
+    wall_ms change;      /* The next time from which a flush may decide differently. */
+    wall_ms own_at;      /* The next flush that the group asks for itself. */
+    bool is_later;       /* An earlier flush has dealt with the resolved alerts. */
+    bool was_omitted;    /* A notification has left out the wanted alerts, which are then news. */
 };
 
 static wall_ms wall_of(const struct dispatch *dispatcher, mono_ms time)
@@ -99,6 +99,7 @@ static bool preview_flush(struct search *search, struct course *course)
     const struct wire_time at = wire_time_from_ms(course->at);
 
     const struct duty duty = dispatch_derived_duty_at(dispatcher, group, course->at);
+    group->duty_since = route_is_step_of_member(route) ? duty.since : 0;
     note_change(course, duty.until);
     if (duty.is_next)
         course->own_at = duty.until;
@@ -153,13 +154,14 @@ static bool preview_flush(struct search *search, struct course *course)
 }
 
 /* Returns when a group first notifies a wanted alert, or `limit` if that is not earlier. */
-static wall_ms follow_group(struct search *search, struct group *group, wall_ms limit)
+static wall_ms follow_group(struct search *search, const struct group *group, wall_ms limit)
 {
     const struct dispatch *dispatcher = search->dispatcher;
     if (dispatcher->config.receivers->v[group->route->receiver_index].n == 0)
         return limit;
 
-    struct course course = { .group = group, .is_later = group->was_dormant };
+    struct group copy = *group;
+    struct course course = { .group = &copy, .is_later = group->was_dormant };
     wall_ms flush_at = flush_from(dispatcher, group, /*from=*/0);
     for (size_t i = 0; i < FLUSHES_MAX && flush_at < limit && search->work <= WORK_MAX; i++) {
         course.at = max_i64(flush_at, wire_time_to_ms(search->now));

@@ -275,7 +275,7 @@ static void add_group_lookups(struct incident *incident, const struct dispatch_g
     for (size_t i = 0; i < group->route->derived_count; i++) {
         const struct route *derived =
             route_tree_at(incident->listing.view->routes, group->route->derived_first + i);
-        if (derived->kind == ROUTE_ESCALATION && !route_is_step_of_member(derived))
+        if (derived->kind == ROUTE_ESCALATION)
             add_timer_lookups(incident, derived, group);
     }
 }
@@ -658,6 +658,8 @@ static void write_escalation(const struct incident *incident, struct json_writer
     bool awaits_timer = false, is_postponed = false;
     for (size_t i = 0; i < incident->lookups_count; i++) {
         const struct api_alert_route *lookup = incident->lookups[i];
+        if (!lookup->next_flush && route_is_step_of_member(lookup->route))
+            continue; /* That member is off duty. */
         is_postponed |= lookup->is_postponed;
         if (lookup->due == 0)
             awaits_timer = true;

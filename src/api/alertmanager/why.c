@@ -608,6 +608,29 @@ static bool shows_routing(const struct why *why, const struct subject *subject)
            (!is_known_to_have_fired(subject) && why->time == INT64_MAX && !why->unmet);
 }
 
+static wall_ms forecast_of(const struct why *why, const struct subject *subject)
+{
+    return why->forecasts[subject - why->subjects].next_at;
+}
+
+/* Says when the next notification is due, unless describe_route_delay() gives that same flush. */
+static void describe_forecast(const struct why *why, const struct subject *subject,
+                              struct buf *text)
+{
+    const wall_ms next_at = forecast_of(why, subject);
+    bool is_said = next_at <= wire_time_to_ms(why->listing.now);
+    for (size_t i = 0; !subject->acks_count && !subject->muted_by.n && i < subject->paths_count;
+         i++) {
+        const struct api_alert_route *lookup = &subject->paths[i].lookup;
+        is_said |= lookup->next_flush / 1000 == next_at / 1000 && lookup->logged_count > 0 &&
+                   !lookup->logged[0].has_alert;
+    }
+    if (is_said)
+        return;
+    append_time(text, "The next notification is due at ", next_at);
+    buf_c(text, ". ");
+}
+
 /* Announces the next escalation step, if there is one. */
 static void describe_next_escalation(struct why *why, const struct subject *subject,
                                      struct buf *text)
@@ -626,6 +649,10 @@ static void describe_next_escalation(struct why *why, const struct subject *subj
 
     if (subject->acks_count) {
         buf_c(text, "It does not escalate while it is acknowledged. ");
+        return;
+    }
+    if (next && forecast_of(why, subject) > next->due + next->route->group_wait_ms) {
+        buf_c(text, "Its next step falls due while it is muted, and will be postponed. ");
         return;
     }
     if (!next) {
@@ -713,6 +740,7 @@ static void write_summary(struct why *why, const struct subject *subject, struct
         buf_printf(text, "No notification is sent: the alert is muted by %.*s. ",
                    STR_ARG(subject->muted_by));
         describe_results(subject, HAS_RESULT, text);
+        describe_forecast(why, subject, text);
         return;
     }
 
@@ -745,11 +773,7 @@ static void write_summary(struct why *why, const struct subject *subject, struct
                    STR_ARG(subject->acks[i].text));
     if (subject->acks_count)
         buf_c(text, "Its group is not repeated while all of its firing alerts are acknowledged. ");
-    const wall_ms next_notification = why->forecasts[subject - why->subjects].next_at;
-    if (next_notification) {
-        append_time(text, "The next notification is due at ", next_notification);
-        buf_c(text, ". ");
-    }
+    describe_forecast(why, subject, text);
     if (subject->rule_state.n)
         buf_printf(text, "The alerting rule %.*s. ", STR_ARG(subject->rule_state));
     if (subject->muted_by.n && why->time == INT64_MAX &&
@@ -1139,7 +1163,7 @@ static void on_firing_history(struct api_op *op)
                 &subject->paths[i].lookup;
     }
     for (size_t i = 0; i < why->subjects_count; i++)
-        if (why->subjects[i].acks_count)
+        if (why->subjects[i].firing)
             why->forecasts[i] = (struct dispatch_forecast){ .alerts = &why->subjects[i].timeline.fp,
                                                             .alerts_count = 1 };
     op->deliveries.forecasts = why->forecasts;

@@ -309,8 +309,9 @@ static const struct flag flags[] = {
       "with a shorter \"for\" starts over instead. In combined mode, this applies only after five "
       "minutes of downtime."),
     F(PROM_DURATION, rules.missing_data_grace_ms, "rules.alert.missing-data-grace", "5m",
-      "How long an alert is held while the scrape of its target fails, at most 24h. A pending "
-      "alert keeps its start, and notifications leave a firing one out. With 0s, a failed scrape "
+      "How long an alert is held while the scrape of its target fails, at most 24h. A firing "
+      "alert goes on firing, and that time does not count towards the `for` of a pending one. "
+      "With 0s, a failed scrape "
       "ends the alert, as in Prometheus."),
     F(PROM_DURATION, rules.resend_delay_ms, "rules.alert.resend-delay", "1m",
       "How long the rule engine waits before it sends an unchanged firing alert again."),

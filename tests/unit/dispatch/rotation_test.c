@@ -249,6 +249,18 @@ static void steps_of_a_member_follow_acknowledgements(void **state)
                              { .at = "41m30s", .to = "tertiary", .firing = "a" });
 }
 
+static void member_is_paged_again_before_its_steps_resume(void **state)
+{
+    (void)state;
+    CONFIGURE(.receiver = "oncall", .receivers = ANN_AND_SECONDARY);
+    FIRE("name=a");
+    run_until("4m");
+    silence_for("name=a", "8m");
+    run_until("50m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "15m30s", .to = "ann", .firing = "a" },
+                             { .at = "18m30s", .to = "tertiary", .firing = "a" });
+}
+
 static void steps_of_a_member_count_from_its_own_page(void **state)
 {
     (void)state;
@@ -281,6 +293,7 @@ int main(void)
         TEST(member_is_paged_again_before_a_postponed_step),
         TEST(failure_of_the_member_starts_the_fallback_of_the_owner),
         TEST(rotation_can_be_a_fallback),
+        TEST(member_is_paged_again_before_its_steps_resume),
         TEST(member_has_steps_beside_those_of_the_route),
         TEST(steps_of_a_member_end_and_start_again_with_its_duty),
         TEST(steps_of_a_member_follow_acknowledgements),
