@@ -17,6 +17,6 @@ receivers:
       {
         "title": {{ toJson .Actionable.Title }},
         "message": {{ toJson $text }},
-        "priority": {{ if eq .Status "firing" }}8{{ else }}2{{ end }},
+        "priority": {{ if and (eq .Status "firing") (not .IsAnnouncement) }}8{{ else }}2{{ end }},
         "extras": {"client::notification": {"click": {"url": {{ toJson .GroupURL }}}}}
       }

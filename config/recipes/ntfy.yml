@@ -23,7 +23,7 @@ receivers:
         "topic": "alerts",
         "title": {{ toJson .Actionable.Title }},
         "message": {{ toJson $text }},
-        "priority": {{ if eq .Status "firing" }}5{{ else }}2{{ end }},
+        "priority": {{ if and (eq .Status "firing") (not .IsAnnouncement) }}5{{ else }}2{{ end }},
         "actions": [
           {{- $comma := "" }}
           {{- range $index, $link := .Actionable.Links }}

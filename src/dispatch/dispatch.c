@@ -117,6 +117,10 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
     dispatcher->notifier = notifier_new(&notifier_options, alerts, dispatcher->silencer, log,
                                         &dispatcher->options.rng);
 
+    dispatcher->announced = alert_store_new(&(struct alert_store_options){ 0 });
+    dispatcher->announcer =
+        announcer_new(alerts, dispatcher->announced, silences, dispatcher->notifier);
+
     dispatcher->start_at = mono_add(now, options->start_delay_ms);
     arena_init(&dispatcher->scratch, ARENA_NO_LIMIT);
 
@@ -301,9 +305,11 @@ void dispatch_free(struct dispatch *dispatcher)
     abandon_detached_flushes(dispatcher, &out);
     while (dispatcher->retired_count)
         dispatch_group_free_retired(dispatcher, dispatcher->retired[--dispatcher->retired_count]);
+    announcer_free(dispatcher->announcer, &out);
     notify_out_deinit(&out);
 
     notifier_free(dispatcher->notifier);
+    alert_store_free(dispatcher->announced);
     free_next_config(dispatcher);
     free_config_state(dispatcher);
     while (dispatcher->old_inhibitors_count)
@@ -390,6 +396,9 @@ static void activate_config(struct dispatch *dispatcher, struct notify_out *out)
     dispatcher->load_cursor = 0;
     dispatcher->unrouted_count = 0;
     notifier_configure(dispatcher->notifier, dispatcher->config.receivers);
+    if (dispatcher->options.announces)
+        announcer_configure(dispatcher->announcer, dispatcher->wall, dispatcher->config.receivers,
+                            out);
 }
 
 /* Applies an incoming alert to the store and sets alert->slot. */
@@ -496,6 +505,7 @@ static void on_stop(struct dispatch *dispatcher, struct notify_out *out)
 
     abandon_detached_flushes(dispatcher, out);
     dispatch_departed_reset(dispatcher, out);
+    announcer_configure(dispatcher->announcer, dispatcher->wall, /*receivers=*/NULL, out);
 
     /* The groups are kept for the final snapshot. One that was being flushed becomes due, so that
      * the next process flushes it at once. */
@@ -721,7 +731,9 @@ static void collect_finished_flushes(struct dispatch *dispatcher)
         ASSERT(owner); /* Abandoned flushes never enter the done list. */
         size_t members_count;
         (void)notify_flush_alerts(flush, &members_count);
-        if (members_count > 0)
+        if (notify_flush_is_announcement(flush))
+            announcer_flush_done(dispatcher->announcer, flush);
+        else if (members_count > 0)
             dispatch_group_flush_done(dispatcher, owner, flush);
         else
             dispatch_departed_flush_done(dispatcher, /*group=*/NULL, flush);
@@ -766,8 +778,10 @@ static void run_slices(struct dispatch *dispatcher, struct notify_out *out)
         load_slice(dispatcher, out);
     else if (dispatcher->phase == PHASE_RUNNING && dispatcher->unrouted_count)
         unrouted_slice(dispatcher);
-    if (dispatch_is_active(dispatcher))
+    if (dispatch_is_active(dispatcher)) {
         flush_slice(dispatcher, out);
+        announcer_step(dispatcher->announcer, dispatcher->now, dispatcher->wall);
+    }
 
     notifier_set_ready(dispatcher->notifier, is_ready_to_send(dispatcher));
     notifier_step(dispatcher->notifier, dispatcher->now, dispatcher->wall, SLICE, out);
@@ -815,10 +829,11 @@ mono_ms dispatch_deadline(const struct dispatch *dispatcher)
     const mono_ms at = notifier_deadline(dispatcher->notifier);
     if (!may_flush)
         return at; /* Only an event can allow flushing. */
-    return mono_min(at, mono_before(dispatcher->now, dispatcher->start_at)
-                            ? dispatcher->start_at
-                            : mono_min(timer_next(&dispatcher->timers),
-                                       timer_next(&dispatcher->departures.timers)));
+    if (mono_before(dispatcher->now, dispatcher->start_at))
+        return mono_min(at, dispatcher->start_at);
+    return mono_min(
+        mono_min(at, announcer_deadline(dispatcher->announcer)),
+        mono_min(timer_next(&dispatcher->timers), timer_next(&dispatcher->departures.timers)));
 }
 
 int64_t dispatch_clock_lag_ms(const struct dispatch *dispatcher)

@@ -48,6 +48,7 @@ struct dispatch_options {
     int64_t peer_timeout_ms, failover_timeout_ms;
     int64_t alerts_gc_ms; /* The value of --alerts.gc-interval. */
     bool is_combined;     /* The server also evaluates rules. */
+    bool announces;       /* It serves the receivers that have `announce`. */
     bool receiver_names_in_metrics;
     bool group_keys_in_metrics;
     struct rng rng;             /* Source of retry jitter. */

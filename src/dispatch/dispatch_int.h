@@ -8,6 +8,7 @@
 #include "base/refcount.h"
 #include "dispatch/dispatch.h"
 #include "dispatch/members.h"
+#include "notify/announce/announcer.h"
 
 /* Calls a function of the struct dispatch_observer, if there is one. */
 #define OBSERVE(dispatcher, callback, ...)                                                         \
@@ -188,6 +189,8 @@ struct dispatch {
     struct silencer *silencer;
     struct nflog *log;
     struct notifier *notifier;
+    struct announcer *announcer;
+    struct alert_store *announced; /* See announcer_new(). */
 
     /* The configuration and the state that is derived from it. */
     struct dispatch_config config;

@@ -3,12 +3,13 @@
 
 #include "model/config_types.h"
 
-#define KIND_NAMES "silences, acks or overrides"
+#define KIND_NAMES "silences, acks, overrides or shifts"
 
 static const struct str kind_names[ANNOUNCED_KINDS] = {
     [ANNOUNCED_SILENCE] = STR_INIT("silences"),
     [ANNOUNCED_ACK] = STR_INIT("acks"),
     [ANNOUNCED_OVERRIDE] = STR_INIT("overrides"),
+    [ANNOUNCED_SHIFT] = STR_INIT("shifts"),
 };
 
 static bool announce_check(struct binding *binding, void *object, struct err *err)
@@ -29,7 +30,7 @@ static bool announce_check(struct binding *binding, void *object, struct err *er
 
 static const struct bind announce_fields[] = {
     BIND_STRS(struct announce_config, changes, "changes",
-              "Any of `silences`, `acks` and `overrides`.", .flow = true),
+              "Any of `silences`, `acks`, `overrides` and `shifts`.", .flow = true),
     BIND_STR_MAP(struct announce_config, labels, "labels",
                  "Leave out the changes that cannot concern alerts with these labels."),
 };

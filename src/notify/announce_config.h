@@ -1,11 +1,17 @@
-/* The `announce` setting of a receiver, which notify/announcer.h implements. It is immutable after
- * decoding and lives in the configuration's arena. */
+/* The `announce` setting of a receiver, which announce/announcer.h implements. It is immutable
+ * after decoding and lives in the configuration's arena. */
 #ifndef TOCSIN_NOTIFY_ANNOUNCE_CONFIG_H
 #define TOCSIN_NOTIFY_ANNOUNCE_CONFIG_H
 
 #include "base/yaml/bind.h"
 
-enum announced_kind { ANNOUNCED_SILENCE, ANNOUNCED_ACK, ANNOUNCED_OVERRIDE, ANNOUNCED_KINDS };
+enum announced_kind {
+    ANNOUNCED_SILENCE,
+    ANNOUNCED_ACK,
+    ANNOUNCED_OVERRIDE,
+    ANNOUNCED_SHIFT,
+    ANNOUNCED_KINDS
+};
 
 struct announce_config {
     struct str_list changes; /* As written. */

@@ -223,6 +223,8 @@ struct receiver_type {
     bool (*finish)(void *config, const struct receiver_defaults *global, struct arena *a,
                    struct err *err);
 
+    bool opens_incidents; /* It gets no announcements, each of which would open one. */
+
     /* Called after finish() if a route uses the receiver. May be NULL. */
     void (*use)(void *config, struct arena *a);
 

@@ -28,8 +28,9 @@ static void init_stores(struct alert_fixture *fixture, uint64_t seed)
     fixture->alerts = alert_store_new(&alert_options);
     fixture->silences = silence_store_new(&silence_options);
     fixture->log = nflog_new(fixture->retention_ms);
-    fixture->options =
-        (struct dispatch_options){ .peer_timeout_ms = 15000, .alerts_gc_ms = 1800000 };
+    fixture->options = (struct dispatch_options){ .peer_timeout_ms = 15000,
+                                                  .alerts_gc_ms = 1800000,
+                                                  .announces = true };
     rng_seed(&fixture->options.rng, seed + 1);
     notify_out_init(&fixture->out);
 }

@@ -264,15 +264,12 @@ void config_check_rotation_members(const struct config *config,
 void config_check_announce(const struct config_receiver *receiver,
                            const struct announce_config *announce, struct config_cursor *cursor)
 {
-    static const enum receiver_kind kinds[] = { RECEIVER_PAGERDUTY, RECEIVER_OPSGENIE,
-                                                RECEIVER_VICTOROPS, RECEIVER_INCIDENTIO,
-                                                RECEIVER_JIRA };
-    for (size_t i = 0; announce && i < ARRAY_LEN(kinds); i++)
-        if (receiver->kinds[kinds[i]].n > 0)
+    for (size_t kind = 0; announce && kind < RECEIVER_KINDS; kind++)
+        if (receiver->kinds[kind].n > 0 && receiver_types[kind]->opens_incidents)
             config_cursor_fail(cursor, announce->line,
                                "receiver %s cannot have announce, because its %s_configs would "
                                "open an incident for each change",
-                               bind_quote(receiver->name).text, receiver_types[kinds[i]]->name);
+                               bind_quote(receiver->name).text, receiver_types[kind]->name);
 }
 
 void config_check_ack_link(const struct config *config, enum tristate ack_link, uint32_t line,

@@ -317,6 +317,11 @@ static void check_receivers(struct linter *linter)
         else if (receiver->fallback)
             check_delayed_receiver(linter, node, "fallback", receiver->fallback);
 
+        if (receiver->announce && config_integrations_count(linter->config, receiver->name) == 0)
+            lint_report(linter, node ? node->line : receiver->line, "give it an integration",
+                        "receiver %s has announce, but reaches nobody",
+                        bind_quote(receiver->name).text);
+
         for (size_t k = 0; receiver->has_route && k < receiver->escalation_count; k++)
             check_delayed_receiver(linter, node, "escalation", &receiver->escalation[k]);
 

@@ -13,6 +13,9 @@ static enum alert_state state_to_send(const struct decision_input *input,
     const bool fires = alert->state == ALERT_FIRING;
     if (alert->state == ALERT_STALE || (fires && alert->is_muted))
         return ALERT_STALE;
+    if (input->sends_once &&
+        open_alerts_standing(&input->entry, alert->hash) & (STANDING_PAGED | STANDING_CURRENT))
+        return ALERT_STALE;
     if (fires ? alert->may_page : alert->end == ALERT_END_ORIGINAL && !alert->is_muted)
         return alert->state;
 
@@ -224,7 +227,7 @@ struct nflog_entry decision_after_success(struct arena *arena, const struct deci
         (logged->firing_count != firing.n ||
          (firing.n > 0 && memcmp(logged->firing, sent.firing.v, firing.n * sizeof *firing.v) != 0)))
         nflog_entry_set_unordered(&next);
-    if (input->send_resolved)
+    if (input->send_resolved || input->sends_once)
         open_alerts_carry_over(arena, logged, sent, &next);
     if (open_alerts_are_many(&next))
         open_alerts_drop_absent(arena, &next, find_open(arena, input, logged, is_present),

@@ -34,6 +34,7 @@ struct decision_input {
     size_t alerts_count;
 
     bool send_resolved, resolves_muted; /* See struct notify_integration. */
+    bool sends_once; /* The alerts are events. Each is sent once, and stays in the entry. */
     int64_t repeat_interval_ms;
 
     /* When the flush was scheduled, when it read its alerts, and when it decides. */

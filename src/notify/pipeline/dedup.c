@@ -152,6 +152,7 @@ static struct decision_input describe_flush(struct stage_call *call,
             describe_alert(call, flush, &flush->alerts[i], read_state(flush, read_states, i));
     return (struct decision_input){ .alerts = alerts,
                                     .alerts_count = flush->alerts_count,
+                                    .sends_once = flush->sends_once,
                                     .repeat_interval_ms = flush->repeat_interval_ms,
                                     .tick = flush->tick,
                                     .taken = flush->taken,

@@ -62,6 +62,7 @@ void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
         .integration = STR_EMPTY,
         .alerts = flush->alerts_count,
         .err = arena_str(&out->arena, err),
+        .is_announcement = flush->origin.is_announcement,
     };
 
     if (!delivery)

@@ -114,6 +114,8 @@ static enum stage_result filter_alerts(struct stage_call *call, struct notify_fl
                                                                     struct alert_slot *slot))
 {
     ASSERT(!flush->deliveries); /* T1 */
+    if (flush->origin.is_announcement)
+        return STAGE_PASS;
 
     for (; flush->cursor < flush->alerts_count; flush->cursor++) {
         if (*call->budget == 0)
@@ -261,7 +263,7 @@ flush_stage_fn *const notify_flush_stages[] = {
 static void apply_new_silences(struct stage_call *call, struct delivery *delivery)
 {
     struct notify_flush *flush = delivery->flush;
-    if (delivery->attempt.number > 0 ||
+    if (delivery->attempt.number > 0 || flush->origin.is_announcement ||
         mono_before(call->now, mono_add(delivery->silences_checked_at, SILENCES_AGE_MS)))
         return;
 

@@ -522,6 +522,7 @@ struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
     flush->state_id = spec->state_id;
     flush->is_additional = spec->is_additional;
     flush->follows_failure = spec->follows_failure;
+    flush->sends_once = spec->sends_once;
     flush->is_relieved = spec->is_relieved;
     flush->select = spec->select;
     flush->progress = spec->progress;
@@ -660,6 +661,11 @@ bool notify_flush_ok(const struct notify_flush *flush)
 {
     ASSERT(flush_is_finished(flush));
     return flush->state == FLUSH_SUCCEEDED;
+}
+
+bool notify_flush_is_announcement(const struct notify_flush *flush)
+{
+    return flush->origin.is_announcement;
 }
 
 bool notify_flush_is_additional(const struct notify_flush *flush)

@@ -232,7 +232,7 @@ struct notify_flush {
     void *arg;
 
     struct notify_known known; /* It is read only if `select` is set. */
-    bool follows_failure, is_relieved;
+    bool follows_failure, is_relieved, sends_once;
     enum flush_state state;
     struct notify_receivers *receivers;
     const struct notify_receiver *receiver;

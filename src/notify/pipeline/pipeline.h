@@ -174,6 +174,7 @@ struct notify_notice {
     uint32_t attempts;
     double seconds; /* The duration of a successful or unanswered attempt, and otherwise 0. */
     struct str err;
+    bool is_announcement;
     struct str logged_err; /* See notify_result.logged_error. Only a retry has one. */
 };
 enum notify_effect_kind {
@@ -343,6 +344,7 @@ struct notify_flush_spec {
     struct notify_receivers *receivers; /* Retained by the flush. */
     uint64_t state_id;                  /* See route.state_id. */
     bool is_additional;                 /* See notify_flush_is_additional(). */
+    bool sends_once;                    /* See struct decision_input. */
     bool follows_failure;               /* The previous flush of the group has failed. */
     bool is_relieved; /* Its time intervals mute it, but not another route with its log entries. */
 
@@ -453,6 +455,7 @@ mono_ms notifier_next_dedup_time(const struct notifier *notifier);
 struct notify_flush *notifier_done(struct notifier *notifier);
 void *notify_flush_owner(const struct notify_flush *flush);
 bool notify_flush_ok(const struct notify_flush *flush);
+bool notify_flush_is_announcement(const struct notify_flush *flush);
 
 /* Describes the latest attempt of the flush that has failed. The result is zeroed if none has. */
 struct notification_failure notify_flush_failure(const struct notify_flush *flush);

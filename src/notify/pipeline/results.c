@@ -304,7 +304,7 @@ void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wa
         /* Alertmanager fails such an email, and existing alerting rules rely on that count. */
         if (result->rejected_recipients.n > 0)
             notify_count_failed(notifier, delivery, SEND_REASON_OTHER);
-        if (notifier->options.events)
+        if (notifier->options.events && !delivery->flush->origin.is_announcement)
             record_notification_event(notifier, wall, delivery);
 
         notify_report_progress(delivery->flush, NOTIFY_PROGRESS_SENT);

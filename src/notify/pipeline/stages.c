@@ -55,7 +55,11 @@ static void begin_build(struct delivery *delivery, const struct nflog_entry *ent
     notification->origin = notification_origin_copy(&notification->arena, flush->origin);
     notification->now = flush->tick;
 
-    if (entry) {
+    /* Services thread or replace messages by the group key, so each announcement has its own. */
+    if (flush->origin.is_announcement) {
+        notification->group_key = arena_printf(&notification->arena, "announcement/%lld:{}",
+                                               (long long)wire_time_to_ms(flush->tick));
+    } else if (entry) {
         notification->data = notify_data_copy(&notification->arena, entry->data, entry->data_count);
         notification->data_count = entry->data_count;
     }
@@ -167,6 +171,9 @@ static enum stage_result end_without_news(struct stage_call *call, struct delive
  * nothing to send ends here without waiting. */
 static enum stage_result stage_wait(struct stage_call *call, struct delivery *delivery)
 {
+    if (delivery->flush->origin.is_announcement && delivery->integration->type->opens_incidents)
+        return STAGE_END;
+
     const mono_ms attempt_at = notify_turn_time(call, delivery);
     if (!mono_before(call->now, attempt_at))
         return STAGE_PASS;

@@ -184,6 +184,7 @@ const struct receiver_type incidentio_type = {
     .bind = RECEIVER_TYPE(struct incidentio_config, fields, .title = "incidentio_configs",
                           .check = check),
     .name = "incidentio",
+    .opens_incidents = true,
     .finish = receiver_finish_http,
     .sends_alerts = true,
     .step = step,

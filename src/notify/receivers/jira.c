@@ -661,6 +661,7 @@ static const struct styled_field substitute_fields[] = {
 const struct receiver_type jira_type = {
     .bind = RECEIVER_TYPE(struct jira_config, fields, .title = "jira_configs", .check = check),
     .name = "jira",
+    .opens_incidents = true,
     .substitute_fields = substitute_fields,
     .reads_success = true,
     .finish = finish,

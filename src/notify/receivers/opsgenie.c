@@ -407,6 +407,7 @@ const struct receiver_type opsgenie_type = {
     .bind =
         RECEIVER_TYPE(struct opsgenie_config, fields, .title = "opsgenie_configs", .check = check),
     .name = "opsgenie",
+    .opens_incidents = true,
     .styled_fields = styled_fields,
     .substitute_fields = styled_fields,
     .finish = finish,

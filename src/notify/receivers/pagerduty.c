@@ -451,6 +451,7 @@ const struct receiver_type pagerduty_type = {
     .bind = RECEIVER_TYPE(struct pagerduty_config, fields, .title = "pagerduty_configs",
                           .check = check),
     .name = "pagerduty",
+    .opens_incidents = true,
     .styled_fields = styled_fields,
     .substitute_fields = styled_fields,
     .finish = finish,

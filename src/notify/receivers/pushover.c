@@ -85,6 +85,8 @@ static void add_seconds(struct buf *query, const char *name, int64_t ns)
 static struct str render_priority(struct send_render *render, const struct pushover_config *config)
 {
     static const char *const levels[] = { "-2", "-1", "0", "1", "2", "", NULL };
+    if (render->attempt->notification->origin.is_announcement)
+        return STR("-1"); /* It is shown without a sound. */
     const struct str priority = str_trim(send_text(render, config->priority));
     if (str_is_one_of(priority, levels))
         return priority;

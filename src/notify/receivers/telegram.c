@@ -240,7 +240,7 @@ static struct str build_body(struct send_attempt *attempt, const struct telegram
 {
     struct json_writer *w = send_object(attempt);
     jw_kv(w, STR("chat_id"), arena_printf(attempt->arena, "%lld", (long long)chat_id));
-    if (config->disable_notifications)
+    if (config->disable_notifications || attempt->notification->origin.is_announcement)
         jw_kv(w, STR("disable_notification"), STR("true"));
     jw_kv(w, STR("disable_web_page_preview"), STR("true"));
     if (config->message_thread_id != 0)

@@ -186,6 +186,7 @@ const struct receiver_type victorops_type = {
     .bind = RECEIVER_TYPE(struct victorops_config, fields, .title = "victorops_configs",
                           .check = check),
     .name = "victorops",
+    .opens_incidents = true,
     .reads_success = true,
     .finish = finish,
     .step = step,

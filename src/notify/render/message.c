@@ -708,6 +708,9 @@ static void add_alerts(struct arena *arena, struct message *message, const struc
                 item.runbook_url = STR_EMPTY;
         }
 
+        if (data->origin.is_announcement)
+            item = (struct message_alert){ .name = clean_text(arena, summary_of(alert), ' '),
+                                           .description = item.description };
         names_size += strlen("• \n") + item.name.n;
         details_size += item.summary.n + item.description.n + item.annotations.n +
                         item.runbook_url.n + item.labels.n + item.acknowledged.n;
@@ -740,6 +743,11 @@ const struct message *message_build(struct arena *arena, const struct render_dat
         .no_data_count = survey.no_data_count,
         .no_data_since = survey.no_data_since,
     };
+    if (data->origin.is_announcement) {
+        /* The labels of its alerts only identify them. */
+        message->name = message->summary;
+        message->summary = message->labels = STR_EMPTY;
+    }
     message->subject = subject_text(arena, message, &survey);
     message->title =
         message_title(arena, MESSAGE_PLAIN, message->status, message->subject, MESSAGE_TITLE_MAX);

@@ -387,6 +387,9 @@ enum link_kind { LINK_GROUP, LINK_ACK, LINK_SILENCE };
 static struct str notification_link(struct arena *arena, const struct render_data *data,
                                     enum link_kind kind)
 {
+    if (data->origin.is_announcement && data->alerts_count > 0)
+        return kind == LINK_GROUP ? data->alerts[0]->generator_url : STR_EMPTY;
+
     struct buf list = { 0 };
     size_t count = 0;
     for (size_t i = 0; i < data->alerts_count && count <= LINK_ALERTS_MAX; i++) {
@@ -443,6 +446,16 @@ METHOD(data_signed_ack_url)
     return true;
 }
 
+METHOD(data_is_announcement)
+{
+    (void)c;
+    (void)args;
+    (void)args_count;
+    (void)err;
+    *out = tval_bool(data_of(self->v.ref.p)->origin.is_announcement);
+    return true;
+}
+
 METHOD(data_silence_url)
 {
     (void)args;
@@ -485,6 +498,7 @@ static const struct tval_method data_methods[] = {
     { STR_INIT("Actionable"), "", data_actionable },
     { STR_INIT("DeliveryID"), "", data_delivery_id },
     { STR_INIT("GroupURL"), "", data_group_url },
+    { STR_INIT("IsAnnouncement"), "", data_is_announcement },
     { STR_INIT("SignedAckURL"), "", data_signed_ack_url },
     { STR_INIT("SilenceURL"), "", data_silence_url },
 };

@@ -165,28 +165,12 @@ static void perform_notify(struct alert_thread *thread, struct notify_effect *ef
         send_thread_attempt(thread->send, &effect->attempt);
     } else if (effect->kind == NOTIFY_NOTICE) {
         log_notice(&effect->notice);
-        history_log_notice(thread->history, clock_wall_ms(), &effect->notice);
+        if (!effect->notice.is_announcement)
+            history_log_notice(thread->history, clock_wall_ms(), &effect->notice);
     } else {
         ASSERT(effect->kind == NOTIFY_CANCEL || effect->kind == NOTIFY_WITHDRAW);
         send_thread_cancel(thread->send, effect->attempt.id, effect->kind == NOTIFY_WITHDRAW);
     }
-}
-
-static void schedule_announcements(struct alert_thread *thread)
-{
-    loop_timer_at(thread->loop, &thread->announce_timer, announcer_deadline(thread->announcer));
-}
-
-static void send_announcements(void *arg)
-{
-    struct alert_thread *thread = arg;
-    struct notify_out out;
-    notify_out_init(&out);
-    announcer_step(thread->announcer, loop_now(thread->loop), clock_wall(), &out);
-    for (size_t i = 0; i < out.n; i++)
-        perform_notify(thread, &out.v[i]);
-    notify_out_deinit(&out);
-    schedule_announcements(thread);
 }
 
 /* Passes an effect of the alert engine to the API, the disk thread, the history or the log. */
@@ -207,11 +191,6 @@ static void perform_engine_effect(struct alert_thread *thread, struct engine_eff
         if (thread->process->options->alerting.log_silences)
             log_silence(&effect->change);
         history_log_silence(thread->history, clock_wall_ms(), &effect->change);
-        if (thread->config && !thread->shadow) {
-            announcer_add(thread->announcer, loop_now(thread->loop), &thread->config->receivers,
-                          &effect->change);
-            schedule_announcements(thread);
-        }
         if (thread->recorder && effect->change.kind != SILENCE_EXPIRED_NOW)
             events_silence(&thread->events, clock_wall(), effect->change.silence,
                            effect->change.kind == SILENCE_UPDATED);
@@ -406,11 +385,6 @@ static void deliver(void *arg, struct mailbox_message *envelope)
         alert_thread_handle_request(thread, message->request);
         return;
     case MESSAGE_EVENT:
-        if (message->event.kind == REPLICA_RESULT &&
-            announcer_result(thread->announcer, loop_now(thread->loop), &message->result)) {
-            schedule_announcements(thread);
-            break;
-        }
         alert_thread_step(thread, message->event);
         message->event.message = NULL;
         break;
@@ -665,6 +639,7 @@ static struct replica *create_replica(struct alert_thread *thread,
                           thread->gossip ? flags->cluster.peer_timeout_ns / ns_per_ms : 0,
                       .failover_timeout_ms = flags->cluster.failover_timeout_ns / ns_per_ms,
                       .is_combined = thread->process->is_combined,
+                      .announces = !options_is_shadow(flags),
                       .receiver_names_in_metrics =
                           feature_on(features, FEATURE_RECEIVER_NAME_IN_METRICS),
                       .group_keys_in_metrics = feature_on(features, FEATURE_GROUP_KEY_IN_METRICS),
@@ -797,7 +772,6 @@ static bool open_replica(struct alert_thread *thread, struct str dir, struct err
 
     thread->replica = create_replica(thread, &crashes);
     thread->engine = replica_engine(thread->replica);
-    thread->announcer = announcer_new(alert_engine_alerts(thread->engine));
     replica_open(thread->replica, lock, has_lock ? NULL : &lock_error,
                  (struct engine_time){ clock_mono(), clock_wall() });
     return true;
@@ -854,7 +828,6 @@ struct alert_thread *alert_thread_start(const struct process *process, struct se
 
     thread->iteration_end = (struct loop_call){ .run = end_iteration, .arg = thread };
     thread->step_timer = (struct loop_timer){ .fire = step_tick, .arg = thread };
-    thread->announce_timer = (struct loop_timer){ .fire = send_announcements, .arg = thread };
     thread->stop_timer = (struct loop_timer){ .fire = stop_timed_out, .arg = thread };
 
     if (start(thread, err))
@@ -885,7 +858,6 @@ void alert_thread_free(struct alert_thread *thread)
     mailbox_free(thread->writes);
     mailbox_free(thread->inbox);
     loop_free(thread->loop);
-    announcer_free(thread->announcer);
     replica_free(thread->replica);
     compiled_config_release(thread->config);
 

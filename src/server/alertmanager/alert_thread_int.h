@@ -8,7 +8,6 @@
 #include "io/os/loop.h"
 #include "io/os/mailbox.h"
 #include "io/os/thread.h"
-#include "notify/announcer.h"
 #include "server/alertmanager/alert_thread.h"
 #include "server/alertmanager/disk_thread.h"
 #include "server/alertmanager/history_log.h"
@@ -42,9 +41,6 @@ struct alert_thread {
 
     struct mutex failing_lock; /* Protects failing, which any thread may read. Rank 9. */
     struct builtin_failing_receivers failing;
-
-    struct announcer *announcer;
-    struct loop_timer announce_timer;
 
     struct history_log *history;
     struct event_lines events;

@@ -167,6 +167,28 @@ def test_override_survives_a_crash_of_all_and_is_announced_once():
     assert json.loads(ctl(third, "oncall", "-o", "json"))[0]["onDuty"] == "first"
 
 
+def test_each_member_hears_of_a_hand_over_once_during_a_rolling_restart():
+    sink = Sink()
+    oncall = {"rotation": rotation(), "announce": {"changes": ["shifts"]}}
+    cluster = Cluster(*["tocsin"] * 3, sink=sink, peer_timeout=1, config=config(sink, oncall))
+
+    def told(member):
+        return [a["labels"]["alertname"] for body in messages(sink, member) for a in body["alerts"]]
+
+    wait_for("the first shift", lambda: told("first"))
+    ctl(cluster.nodes[1], "oncall", "override", "second", "--author=ann")
+    for node in cluster.nodes:
+        node.stop()
+        node.restart()
+        cluster.wait_whole()
+    wait_for("the hand-over", lambda: told("second") and len(told("first")) > 1, deadline=30)
+
+    cluster.fire(["A"])
+    wait_for("the page", lambda: len(told("second")) > 1)
+    assert told("first") == ["ShiftBegan", "ShiftEnded"]
+    assert told("second").count("ShiftBegan") == 1 and not told("third")
+
+
 @pytest.mark.extended
 def test_member_is_paged_in_a_cluster_with_an_alertmanager():
     sink = Sink()
@@ -202,6 +224,13 @@ def test_announcement_reaches_a_chat_with_default_messages():
     silence_id = post_silence(server.port, {**body, "createdBy": "ann"})
 
     text = json.dumps(wait_for("the announcement", sink.bodies, deadline=30)[0])
-    for part in ("ANNOUNCEMENT", "critical", "1 firing alert", "by ann", "too noisy", silence_id):
+    for part in (
+        "ANNOUNCEMENT",
+        "critical",
+        "1 firing alert",
+        "ann silenced",
+        "too noisy",
+        silence_id,
+    ):
         assert part in text
     assert "Acknowledge" not in text

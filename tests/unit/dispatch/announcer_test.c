@@ -1,230 +1,269 @@
-/* Tests the announcer on a simulated clock. The expected values come from docs/guides/on-call.md. */
+/* Tests announcements on one replica. The expected values come from docs/guides/on-call.md. */
 #include "unit/dispatch/timeline_fixture.h"
 
-#include "notify/announcer.h"
 #include "silence/override.h"
 
-#define CONFIG                                                                                     \
-    "route: {receiver: db}\n"                                                                      \
-    "receivers:\n"                                                                                 \
-    "- {name: db, labels: {team: db}}\n"                                                           \
-    "- {name: web, labels: {team: web}}\n"                                                         \
-    "- {name: chat, webhook_configs: [{url: 'http://x/'}], announce: %s}\n"
 #define EVERYTHING "{changes: [silences, acks, overrides]}"
 
-static struct announcer *announcer;
-static struct dispatch_config config;
-
-/* The attempts so far. Each is answered at once with `outcome`. */
-static struct {
-    size_t count;
-    int64_t last_at_ms;
-    struct notification *last;
-    enum send_outcome outcome;
-} attempts;
-
+/* "secondary" is the subscriber. */
 static void start(const char *announce)
 {
-    config = alert_fixture_read(FORMAT(CONFIG, announce));
-    alert_fixture_configure(&replica, FORMAT(CONFIG, announce));
-    announcer = announcer_new(replica.alerts);
-    memset(&attempts, 0, sizeof attempts);
-    attempts.outcome = SEND_DONE;
+    alert_fixture_configure(
+        &replica,
+        FORMAT("route: {receiver: db}\n"
+               "receivers:\n"
+               "- {name: db, labels: {team: db}}\n"
+               "- {name: web, labels: {team: web}}\n"
+               "- {name: secondary, webhook_configs: [{url: 'http://x/'}], announce: %s}\n",
+               announce));
+    run_pending_work();
 }
 
-static int stop(void **state)
+/* "primary" has the first hour of the rotation. "tertiary" subscribes to `of_team`. */
+static void start_rotation(const char *members, const char *of_rotation, const char *of_team)
 {
-    announcer_free(announcer);
-    notification_release(attempts.last);
-    route_tree_release(config.routes);
-    notify_receivers_release(config.receivers);
-    return tear_down(state);
+    alert_fixture_configure(
+        &replica,
+        FORMAT("route: {receiver: none, routes: [{matchers: [to=oncall], receiver: oncall}]}\n"
+               "receivers:\n"
+               "- {name: none}\n"
+               "- {name: oncall, announce: {changes: [%s]},\n"
+               "   rotation: {start: 2026-01-01 00:00, every: 1h, receivers: [%s]}}\n"
+               "- {name: primary, webhook_configs: [{url: 'http://x/'}],\n"
+               "   pagerduty_configs: [{routing_key: x}]}\n"
+               "- {name: secondary, webhook_configs: [{url: 'http://x/'}]}\n"
+               "- {name: tertiary, webhook_configs: [{url: 'http://x/'}], announce: {changes: "
+               "[%s]}}\n",
+               of_rotation, members, of_team));
 }
 
-static void announce_until(const char *time)
+static void create_override(const char *rotation, const char *member)
 {
-    while (!mono_before(mono_at(time), announcer_deadline(announcer))) {
-        run_for_ms(announcer_deadline(announcer).ms - replica.now.ms);
-        struct notify_out out;
-        notify_out_init(&out);
-        announcer_step(announcer, replica.now, wall_now(), &out);
-        for (size_t i = 0; i < out.n; i++) {
-            const struct notify_attempt *attempt = &out.v[i].attempt;
-            notification_release(attempts.last);
-            notify_receivers_release(attempt->receivers);
-            attempts.last = attempt->notification;
-            attempts.last_at_ms = replica.now.ms - mono_at("0s").ms;
-            attempts.count++;
-            const struct notify_result result = { .attempt = attempt->id,
-                                                  .outcome = attempts.outcome };
-            assert_true(announcer_result(announcer, replica.now, &result));
-        }
-        notify_out_deinit(&out);
-    }
-    run_until(time);
-}
-
-static void announce_created(struct str id)
-{
-    const struct silence_change change = { .kind = SILENCE_CREATED,
-                                           .silence = silence_store_get(replica.silences, id) };
-    announcer_add(announcer, replica.now, config.receivers, &change);
-}
-
-static void apply_and_announce(struct silence_changes *changes)
-{
-    announcer_add(announcer, replica.now, config.receivers, &changes->v[0]);
-    silence_store_apply(replica.silences, changes);
-    silence_changes_deinit(changes);
-}
-
-static void create(struct silence_spec spec)
-{
-    struct silence_changes changes;
-    char id[SILENCE_ID_TEXT];
-    assert_true(silence_store_set(replica.silences, wall_now(), &spec, &replica.rng, id, &changes,
-                                  &(struct err){ 0 }));
-    apply_and_announce(&changes);
-}
-
-static void create_ack(const char *labels)
-{
-    create(ack_encode(&replica.arena, &(struct ack_spec){ .alerts = &stored_alert(labels)->fp,
-                                                          .starts = &stored_alert(labels)->began_at,
-                                                          .alerts_count = 1,
-                                                          .created_at = wall_now(),
-                                                          .expires_at = wall_at("4h"),
-                                                          .created_by = STR("ann") }));
-}
-
-static void create_override(const char *rotation)
-{
-    create((struct silence_spec){
-        .sets = override_encode(&replica.arena, str_c(rotation), STR("second")),
+    store_silence(&(struct silence_spec){
+        .sets = override_encode(&replica.arena, str_c(rotation), str_c(member)),
         .sets_count = 1,
-        .starts_at = wall_at("1h"),
-        .ends_at = wall_at("2h"),
+        .starts_at = wall_at("20m"),
+        .ends_at = wall_at("40m"),
         .created_by = STR("bob"),
     });
 }
 
-static void expect_item(size_t index, const char *name, const char *summary_start)
+static const struct notification *last_to(const char *receiver)
 {
-    assert_true(index < attempts.last->alerts_count);
-    const struct alert *alert = attempts.last->alerts[index].alert;
-    const struct str summary = labels_get(alert_annotations(alert, &replica.arena), STR("summary"));
-    ASSERT_STR(alert_label_value(alert, STR("alertname")), name);
-    ASSERT_STR(str_sub(summary, 0, strlen(summary_start)), summary_start);
+    size_t i = replica.sent_count;
+    while (i > 0 && !str_eq(replica.sent[i - 1].receiver, str_c(receiver)))
+        i--;
+    assert_true(i > 0);
+    return replica.sent[i - 1].notification;
 }
 
-static void labels_leave_out_only_what_cannot_concern_them(void **state)
+/* Checks that the last message to a receiver has an alert whose annotation contains a text. */
+static void expect_text(const char *receiver, const char *name, const char *annotation,
+                        const char *part)
 {
-    (void)state;
+    const struct notification *last = last_to(receiver);
+    for (size_t i = 0; i < last->alerts_count; i++) {
+        const struct alert *alert = last->alerts[i].alert;
+        const struct str text =
+            labels_get(alert_annotations(alert, &replica.arena), str_c(annotation));
+        if (str_eq(alert_label_value(alert, STR("alertname")), str_c(name)) &&
+            str_contains(text, str_c(part)))
+            return;
+        print_message("%.*s\n", STR_ARG(text));
+    }
+    fail_msg("no %s with %s", name, part);
+}
+
+static void expect_item(const char *name, const char *part)
+{
+    expect_text("secondary", name, "summary", part);
+}
+
+static void labels_leave_out_only_what_cannot_concern_them([[maybe_unused]] void **state)
+{
     start("{changes: [silences, acks, overrides], labels: {team: db}}");
     FIRE("team=db,severity=critical");
     FIRE("team=web,severity=critical");
-    announce_created(silence_for("team=web", "1h"));
-    announce_created(silence_for("job=x,team=web", "1h"));
-    create_ack("team=web,severity=critical");
-    create_override("web");
-    announce_until("1m");
-    assert_int_equal(attempts.count, 0);
+    silence_for("team=web", "1h");
+    silence_for("job=x,team=web", "1h");
+    acknowledge_for("team=web,severity=critical", "4h");
+    create_override("web", "second");
+    run_until("1m");
+    assert_int_equal(attempts_to("secondary"), 0);
 
-    announce_created(silence_for("severity=critical", "30d"));
-    create_ack("team=db,severity=critical");
-    create_override("db");
-    announce_until("2m");
-    assert_int_equal(attempts.count, 1);
-    expect_item(0, "SilenceCreated",
-                "{severity=\"critical\"} (2 firing alerts) until 2026-01-31 00:01 UTC, by ");
-    expect_item(1, "AckCreated",
-                "1 alert {severity=\"critical\", team=\"db\"} until 2026-01-01 04:00 UTC, by ann");
-    expect_item(
-        2, "OverrideCreated",
-        "second on duty for db from 2026-01-01 01:00 UTC until 2026-01-01 02:00 UTC, by bob");
+    silence_for("severity=critical", "30d");
+    acknowledge_for("team=db,severity=critical", "4h");
+    create_override("db", "second");
+    run_until("2m");
+    assert_int_equal(attempts_to("secondary"), 1);
+    expect_item("SilenceCreated",
+                " silenced {severity=\"critical\"} (2 firing alerts) until 2026-01-31 00:01 UTC");
+    expect_item("AckCreated", " acknowledged 1 alert {severity=\"critical\", team=\"db\"} until "
+                              "2026-01-01 04:01 UTC");
+    expect_item("OverrideCreated", "bob put second on duty for db from 2026-01-01 00:20 UTC until "
+                                   "2026-01-01 00:40 UTC");
 }
 
-static void early_end_is_announced_only_for_the_listed_changes(void **state)
+static void early_end_is_announced_only_for_the_listed_changes([[maybe_unused]] void **state)
 {
-    (void)state;
     start("{changes: [silences]}");
     const struct str id = silence_for("job=x", "1h");
     run_until("10m");
 
     struct silence_changes changes;
-    assert_true(
-        silence_store_expire(replica.silences, wall_now(), id, &changes, &(struct err){ 0 }));
-    apply_and_announce(&changes);
-    create_override("db");
-    announce_until("1d");
-    assert_int_equal(attempts.last->alerts_count, 1);
-    expect_item(0, "SilenceEnded",
+    assert_true(silence_store_expire(replica.silences, wall_now(), id, &changes, &(struct err){}));
+    silence_store_apply(replica.silences, &changes);
+    silence_changes_deinit(&changes);
+    create_override("db", "second");
+    run_until("1d");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "10m5s", .to = "secondary", .firing = "SilenceEnded" });
+    expect_item("SilenceEnded",
                 "{job=\"x\"} (0 firing alerts) ended early at 2026-01-01 00:10 UTC");
 }
 
-static void alerts_are_counted_at_the_time_of_the_change(void **state)
+static void alerts_are_counted_at_the_time_of_the_change([[maybe_unused]] void **state)
 {
-    (void)state;
     start(EVERYTHING);
     FIRE("job=x");
-    announce_created(silence_for("job=x", "1h"));
-    announce_created(silence_for("job=y", "1h"));
-    announce_until("2s");
+    silence_for("job=x", "1h");
+    silence_for("job=y", "1h");
+    run_until("2s");
     RESOLVE("job=x");
     FIRE("job=y");
-    announce_until("1m");
-    assert_int_equal(attempts.last_at_ms, to_ms("5s"));
-    expect_item(0, "SilenceCreated", "{job=\"x\"} (1 firing alert)");
-    expect_item(1, "SilenceCreated", "{job=\"y\"} (0 firing alerts)");
+    run_until("1m");
+    expect_item("SilenceCreated", "{job=\"x\"} (1 firing alert)");
+    expect_item("SilenceCreated", "{job=\"y\"} (0 firing alerts)");
+}
+
+static void nothing_mutes_an_announcement([[maybe_unused]] void **state)
+{
+    start(EVERYTHING);
+    silence_for("alertname=SilenceCreated", "1h");
+    run_until("1m");
+    assert_int_equal(attempts_to("secondary"), 1);
 }
 
 /* A change every second for 90 s gives one message after a minute, and one after the pause. */
-static void burst_is_one_message_for_each_minute(void **state)
+static void burst_is_one_message_for_each_minute([[maybe_unused]] void **state)
 {
-    (void)state;
     start(EVERYTHING);
+    run_until("1s");
     for (int second = 1; second <= 90; second++) {
-        announce_created(silence_for(FORMAT("job=%d", second), "1h"));
-        announce_until(FORMAT("%ds", second));
+        silence_for(FORMAT("job=%d", second), "1h");
+        run_for("1s");
     }
-    assert_int_equal(attempts.count, 1);
-    assert_int_equal(attempts.last_at_ms, to_ms("1m"));
-    expect_item(0, "ManyChanges", "10 more changes");
+    assert_int_equal(attempts_to("secondary"), 1);
+    expect_item("ManyChanges", "10 more changes");
 
-    announce_until("1h");
-    assert_int_equal(attempts.count, 2);
-    assert_int_equal(attempts.last_at_ms, to_ms("94s"));
-    assert_int_equal(attempts.last->alerts_count, 30);
+    run_until("5m");
+    assert_int_equal(attempts_to("secondary"), 2);
+    assert_int_equal(last_to("secondary")->alerts_count, 30);
+
+    restart_from_journal();
+    run_until("1h");
+    assert_int_equal(attempts_to("secondary"), 2);
 }
 
-static void broken_subscriber_is_retried_for_a_limited_time(void **state)
+static void restart_announces_only_what_is_recent_and_unsent([[maybe_unused]] void **state)
 {
-    (void)state;
+    silence_for("job=earlier", "1d");
+    run_until("1s");
     start(EVERYTHING);
-    attempts.outcome = SEND_RETRY;
-    create_override("db");
-    announce_until("1d");
-    assert_in_range(attempts.last_at_ms, to_ms("13m"), to_ms("15m5s"));
+    silence_for("job=sent", "1d");
+    run_until("1m");
+    assert_int_equal(last_to("secondary")->alerts_count, 1);
 
-    attempts.outcome = SEND_FAIL;
-    attempts.count = 0;
-    announce_created(silence_for("job=x", "1h"));
-    announce_until("2d");
-    assert_int_equal(attempts.count, 1);
-    assert_false(announcer_result(announcer, replica.now, &(struct notify_result){ .attempt = 1 }));
+    run_until("20m");
+    silence_for("job=sent_later", "1d");
+    run_until("21m");
+    silence_for("job=unsent", "1d");
+    run_until("21m1s");
+    restart_from_journal();
+    run_until("1h");
+    EXPECT_NEW_NOTIFICATIONS({ .to = "secondary", .firing = "SilenceCreated" });
+    expect_item("SilenceCreated", "unsent");
 }
 
-int main(void)
+static void broken_subscriber_is_retried_for_a_limited_time([[maybe_unused]] void **state)
+{
+    start(EVERYTHING);
+    secondary_receiver.outcome = SEND_RETRY;
+    create_override("db", "second");
+    run_until("1d");
+    assert_in_range(replica.sent[replica.sent_count - 1].at_ms, to_ms("14m"), to_ms("16m10s"));
+}
+
+static void hand_over_is_told_to_both_members_and_the_team([[maybe_unused]] void **state)
+{
+    start_rotation("primary, secondary", "shifts", "shifts");
+    run_until("1m");
+    EXPECT_AMONG_NEW_NOTIFICATIONS({ .to = "primary", .firing = "ShiftBegan" },
+                                   { .to = "tertiary", .firing = "ShiftBegan" });
+    assert_int_equal(replica.sent_count, 2);
+
+    FIRE("name=a");
+    acknowledge_for("name=a", "4h");
+    restart_from_journal();
+    run_until("1h30m");
+    EXPECT_AMONG_NEW_NOTIFICATIONS({ .at = "1h5s", .to = "primary", .firing = "ShiftEnded" },
+                                   { .at = "1h5s", .to = "secondary", .firing = "ShiftBegan" },
+                                   { .at = "1h5s", .to = "tertiary", .firing = "ShiftBegan" });
+    assert_int_equal(replica.sent_count, 5);
+    expect_item("ShiftBegan", "secondary is on duty for oncall until 2026-01-01 02:00 UTC");
+    expect_text("secondary", "ShiftBegan", "description", "acknowledged 1 alert {name=\"a\"}");
+}
+
+static void long_shift_is_announced_once([[maybe_unused]] void **state)
+{
+    start_rotation("primary", "shifts", "shifts");
+    for (int day = 0; day < 8; day++) {
+        run_for("1d");
+        size_t cursor = 0;
+        assert_false(nflog_gc(replica.log, wall_now(), &cursor, SIZE_MAX));
+    }
+    assert_int_equal(replica.sent_count, 2);
+}
+
+static void override_and_reload_change_the_duty_too([[maybe_unused]] void **state)
+{
+    start_rotation("primary, secondary", "shifts", "overrides");
+    run_until("1m");
+    create_override("oncall", "secondary");
+    run_until("10m");
+    run_until("45m");
+    EXPECT_AMONG_NEW_NOTIFICATIONS({ .at = "20m5s", .to = "secondary", .firing = "ShiftBegan" },
+                                   { .at = "40m5s", .to = "primary", .firing = "ShiftBegan" });
+    assert_int_equal(attempts_to("tertiary"), 1);
+
+    start_rotation("secondary", "shifts", "overrides");
+    run_until("50m");
+    EXPECT_AMONG_NEW_NOTIFICATIONS({ .to = "primary", .firing = "ShiftEnded" },
+                                   { .to = "secondary", .firing = "ShiftBegan" },
+                                   { .to = "tertiary", .firing = "ShiftBegan" });
+}
+
+static void member_on_duty_gets_the_changes_of_its_rotation([[maybe_unused]] void **state)
+{
+    start_rotation("primary, secondary", "silences", "acks");
+    silence_for("job=x", "1h");
+    run_until("1m");
+    EXPECT_NEW_NOTIFICATIONS({ .to = "primary", .firing = "SilenceCreated" });
+}
+
+int main()
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(labels_leave_out_only_what_cannot_concern_them, set_up,
-                                        stop),
-        cmocka_unit_test_setup_teardown(early_end_is_announced_only_for_the_listed_changes, set_up,
-                                        stop),
-        cmocka_unit_test_setup_teardown(alerts_are_counted_at_the_time_of_the_change, set_up, stop),
-        cmocka_unit_test_setup_teardown(burst_is_one_message_for_each_minute, set_up, stop),
-        cmocka_unit_test_setup_teardown(broken_subscriber_is_retried_for_a_limited_time, set_up,
-                                        stop),
+        TEST(labels_leave_out_only_what_cannot_concern_them),
+        TEST(early_end_is_announced_only_for_the_listed_changes),
+        TEST(alerts_are_counted_at_the_time_of_the_change),
+        TEST(nothing_mutes_an_announcement),
+        TEST(burst_is_one_message_for_each_minute),
+        TEST(restart_announces_only_what_is_recent_and_unsent),
+        TEST(broken_subscriber_is_retried_for_a_limited_time),
+        TEST(hand_over_is_told_to_both_members_and_the_team),
+        TEST(long_shift_is_announced_once),
+        TEST(override_and_reload_change_the_duty_too),
+        TEST(member_on_duty_gets_the_changes_of_its_rotation),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return cmocka_run_group_tests(tests, nullptr, nullptr);
 }
