@@ -622,8 +622,8 @@ static void describe_forecast(const struct why *why, const struct subject *subje
     for (size_t i = 0; !subject->acks_count && !subject->muted_by.n && i < subject->paths_count;
          i++) {
         const struct api_alert_route *lookup = &subject->paths[i].lookup;
-        is_said |= lookup->next_flush / 1000 == next_at / 1000 && lookup->logged_count > 0 &&
-                   !lookup->logged[0].has_alert;
+        for (size_t k = 0; k < lookup->logged_count; k++)
+            is_said |= lookup->next_flush / 1000 == next_at / 1000 && !lookup->logged[k].has_alert;
     }
     if (is_said)
         return;
