@@ -106,6 +106,7 @@ static struct notify_receiver compile_receiver(struct arena *arena,
         for (size_t i = 0; i < receiver->kinds[kind].n; i++) {
             const struct receiver_common *config = config_receiver_integration(receiver, kind, i);
             *next++ = (struct notify_integration){
+                .type = type,
                 .config = config,
                 .name = type->name,
                 .idx = u32_from_size(i),

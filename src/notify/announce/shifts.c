@@ -1,7 +1,7 @@
 /* Announces who is on duty.
  *
  * Each rotation has its own log entry at each subscriber and member, which lists the last thing
- * that they were told. The present state is offered at every change and once an hour. It is
+ * that they have got. The present state is offered at every change and once an hour. It is
  * therefore sent exactly if it differs, whatever the reason, and the entries do not expire. */
 #include "notify/announce/announcer_int.h"
 
@@ -36,7 +36,7 @@ static struct shift whole_duty(const struct announcer *announcer,
     return shift;
 }
 
-/* Tells the member on duty, and those that have been told anything before. */
+/* Tells the member on duty, and those that have got anything before. */
 static void tell_members(struct announcer *announcer, const struct notify_receiver *owner,
                          struct shift shift, struct str_list members)
 {

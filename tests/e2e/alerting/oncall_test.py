@@ -137,7 +137,7 @@ def test_override_survives_a_crash_of_all_and_is_announced_once():
     for number in range(500):
         post_silence(second.port, silence({"job": f"job{number}"}))
 
-    wait_for("the announcements", lambda: len(messages(sink, "chat")) >= 2, deadline=60)
+    wait_for("the announcements", lambda: "ManyChanges" in str(messages(sink, "chat")), deadline=60)
     for node in cluster.nodes:
         node.kill()
     shutil.rmtree(first.storage)
@@ -159,7 +159,7 @@ def test_override_survives_a_crash_of_all_and_is_announced_once():
         get_json(third.port, "/api/v2/tocsin/oncall")[0]["overrides"][0]["endsAt"]
     )
     assert f"until {until:%Y-%m-%d %H:%M} CE" in swap["summary"]
-    assert len(messages(sink, "chat")) <= 5
+    assert len(messages(sink, "chat")) <= 3
     assert any(a["annotations"]["summary"].endswith("changes are not listed") for a in announced)
 
     assert "no unexpired override" in ctl(third, "oncall", "cancel", "0" * 12, code=1)
@@ -172,21 +172,21 @@ def test_each_member_hears_of_a_hand_over_once_during_a_rolling_restart():
     oncall = {"rotation": rotation(), "announce": {"changes": ["shifts"]}}
     cluster = Cluster(*["tocsin"] * 3, sink=sink, peer_timeout=1, config=config(sink, oncall))
 
-    def told(member):
+    def names(member):
         return [a["labels"]["alertname"] for body in messages(sink, member) for a in body["alerts"]]
 
-    wait_for("the first shift", lambda: told("first"))
+    wait_for("the first shift", lambda: names("first"))
     ctl(cluster.nodes[1], "oncall", "override", "second", "--author=ann")
     for node in cluster.nodes:
         node.stop()
         node.restart()
         cluster.wait_whole()
-    wait_for("the hand-over", lambda: told("second") and len(told("first")) > 1, deadline=30)
+    wait_for("the hand-over", lambda: names("second") and len(names("first")) > 1, deadline=30)
 
     cluster.fire(["A"])
-    wait_for("the page", lambda: len(told("second")) > 1)
-    assert told("first") == ["ShiftBegan", "ShiftEnded"]
-    assert told("second").count("ShiftBegan") == 1 and not told("third")
+    wait_for("the page", lambda: len(names("second")) > 1)
+    assert names("first") == ["ShiftBegan", "ShiftEnded"]
+    assert names("second").count("ShiftBegan") == 1 and not names("third")
 
 
 @pytest.mark.extended

@@ -69,7 +69,6 @@ static void expect_text(const char *receiver, const char *name, const char *anno
         if (str_eq(alert_label_value(alert, STR("alertname")), str_c(name)) &&
             str_contains(text, str_c(part)))
             return;
-        print_message("%.*s\n", STR_ARG(text));
     }
     fail_msg("no %s with %s", name, part);
 }
@@ -159,7 +158,8 @@ static void burst_is_one_message_for_each_minute([[maybe_unused]] void **state)
     assert_int_equal(attempts_to("secondary"), 2);
     assert_int_equal(last_to("secondary")->alerts_count, 30);
 
-    restart_from_journal();
+    recreate_dispatcher();
+    start(EVERYTHING);
     run_until("1h");
     assert_int_equal(attempts_to("secondary"), 2);
 }
@@ -178,7 +178,8 @@ static void restart_announces_only_what_is_recent_and_unsent([[maybe_unused]] vo
     run_until("21m");
     silence_for("job=unsent", "1d");
     run_until("21m1s");
-    restart_from_journal();
+    recreate_dispatcher();
+    start(EVERYTHING);
     run_until("1h");
     EXPECT_NEW_NOTIFICATIONS({ .to = "secondary", .firing = "SilenceCreated" });
     expect_item("SilenceCreated", "unsent");
@@ -193,7 +194,7 @@ static void broken_subscriber_is_retried_for_a_limited_time([[maybe_unused]] voi
     assert_in_range(replica.sent[replica.sent_count - 1].at_ms, to_ms("14m"), to_ms("16m10s"));
 }
 
-static void hand_over_is_told_to_both_members_and_the_team([[maybe_unused]] void **state)
+static void hand_over_reaches_both_members_and_the_team([[maybe_unused]] void **state)
 {
     start_rotation("primary, secondary", "shifts", "shifts");
     run_until("1m");
@@ -203,7 +204,8 @@ static void hand_over_is_told_to_both_members_and_the_team([[maybe_unused]] void
 
     FIRE("name=a");
     acknowledge_for("name=a", "4h");
-    restart_from_journal();
+    recreate_dispatcher();
+    start_rotation("primary, secondary", "shifts", "shifts");
     run_until("1h30m");
     EXPECT_AMONG_NEW_NOTIFICATIONS({ .at = "1h5s", .to = "primary", .firing = "ShiftEnded" },
                                    { .at = "1h5s", .to = "secondary", .firing = "ShiftBegan" },
@@ -260,7 +262,7 @@ int main()
         TEST(burst_is_one_message_for_each_minute),
         TEST(restart_announces_only_what_is_recent_and_unsent),
         TEST(broken_subscriber_is_retried_for_a_limited_time),
-        TEST(hand_over_is_told_to_both_members_and_the_team),
+        TEST(hand_over_reaches_both_members_and_the_team),
         TEST(long_shift_is_announced_once),
         TEST(override_and_reload_change_the_duty_too),
         TEST(member_on_duty_gets_the_changes_of_its_rotation),
