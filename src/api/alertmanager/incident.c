@@ -332,7 +332,7 @@ static void add_failures(struct incident *incident)
                 add_attempt(incident,
                             (struct delivery){ .integration = delivery_index_name(
                                                    &incident->index, r->route, r->integration),
-                                               .kind = r->route->kind,
+                                               .kind = route_role(r->route)->kind,
                                                .failed_at = r->at,
                                                .error = r->error });
     }
