@@ -329,21 +329,25 @@ static bool follows_unknown_resolution(const struct delivery *delivery)
     return false;
 }
 
-/* Returns true if the message may be a reminder. If an escalation step falls due while its alert is
- * muted or acknowledged, the pager is notified again when that ends. */
+/* Returns true if the message may be a reminder. The end of an acknowledgement notifies the route's
+ * receiver again, and may start the steps again. So does the end of muting that postpones a step. */
 static bool may_be_reminder(const struct delivery *delivery)
 {
     const struct judge *judge = delivery->judge;
     const struct message *message = delivery->message;
-    if (message->receiver != RECEIVER_PAGER ||
-        !(judge->history->groups[message->group].receivers & BIT(RECEIVER_STEP1)))
-        return false;
+    const bool has_steps = judge->history->groups[message->group].receivers & BIT(RECEIVER_STEP1);
+    const int64_t since_ms = model_earliest_flush_ms(judge, delivery->previous);
 
-    FOR_EACH_ALERT (alert, message->firing)
+    FOR_EACH_ALERT (alert, message->firing) {
+        const bool may_resume = (message->receiver == RECEIVER_PAGER && has_steps) ||
+                                (receiver_is_step(message->receiver) &&
+                                 periods_overlap(judge->may_be_acked[alert], 0, message->sent_ms));
+        const struct periods causes =
+            may_resume ? judge->may_be_muted_or_acked[alert] : judge->may_be_acked[alert];
         if (!holds_since_flush(delivery, delivery->alerts[alert].must_ack) &&
-            periods_overlap(judge->may_be_muted_or_acked[alert],
-                            model_earliest_flush_ms(judge, delivery->previous), message->sent_ms))
+            periods_overlap(causes, since_ms, message->sent_ms))
             return true;
+    }
     return false;
 }
 

@@ -128,7 +128,8 @@ static struct periods may_be_logged(const struct subject *subject, enum receiver
 
 /* Adds to `reached` the parts of one escalation in which the step's `after` delay has certainly
  * passed. The delay counts from flush_ms. If the alert is muted or acknowledged before the step is
- * sent, the delay may count again from the first flush after that postponement. */
+ * sent, the delay may count again from the first flush after that postponement. After an
+ * acknowledgement, it may do so in any case. */
 static void add_periods_with_step_reached(const struct subject *subject, struct period escalation,
                                           int64_t flush_ms, struct periods *reached)
 {
@@ -139,8 +140,12 @@ static void add_periods_with_step_reached(const struct subject *subject, struct 
     FOR_EACH (postponement, judge->may_be_muted_or_acked[subject->alert]) {
         if (postponement->end < later(escalation.start, first_due_ms))
             continue;
-        if (postponement->start > earlier(escalation.end, next_page_ms(subject, flush_ms)))
+        if (postponement->start > escalation.end)
             break;
+        if (postponement->start > next_page_ms(subject, flush_ms) &&
+            !periods_overlap(judge->may_be_acked[subject->alert], postponement->start,
+                             postponement->end))
+            continue;
         periods_add(judge->arena, reached, flush_ms + after_ms, postponement->start);
         flush_ms = later(flush_ms, first_send_window(subject, subject->due, postponement->end).end);
     }

@@ -82,6 +82,7 @@ struct judge {
 
     /* The alert may be muted or acknowledged on some replica, which postpones its steps. */
     struct periods may_be_muted_or_acked[ALERTS];
+    struct periods may_be_acked[ALERTS]; /* When that ends, its steps may start again. */
 
     alert_set explain;
     struct verdict verdict;

@@ -144,6 +144,8 @@ void model_acks(struct judge *judge)
             const struct periods own = periods_or(judge->arena, model->may_mute, model->may_ack);
             judge->may_be_muted_or_acked[alert] =
                 periods_or(judge->arena, judge->may_be_muted_or_acked[alert], own);
+            judge->may_be_acked[alert] =
+                periods_or(judge->arena, judge->may_be_acked[alert], model->may_ack);
         }
     }
 }
