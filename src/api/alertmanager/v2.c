@@ -422,7 +422,8 @@ void api_v2_handle(struct api_call *call, struct str requested)
     else if (!has_body && !accepts_json(call->req))
         reject(call, 406, 406,
                STR("unsupported media type requested, only [application/json] are available"));
-    else if (call->api->write_shadow_report && api_call_route(call)->role == ACCESS_SILENCE)
+    else if (call->api->write_shadow_report && api_call_route(call)->role == ACCESS_SILENCE &&
+             api_call_route(call)->handle != api_post_receiver_test)
         api_respond_string(call, 403,
                            STR("this server is a shadow and only follows the silences of "
                                "production; make the change on a production server"));
