@@ -120,6 +120,7 @@ class Cluster:
         wait="1s",
         interval="10s",
         extra=(),
+        tocsin_extra=(),
         config=None,
         directories=None,
     ):
@@ -127,7 +128,8 @@ class Cluster:
         self.config = config or CONFIG.format(url=self.sink.url, wait=wait, interval=interval)
         self.nodes = []
         for i, kind in enumerate(kinds):
-            self.nodes.append(Node(self, i, kind, extra=extra))
+            own = tocsin_extra if kind == "tocsin" else ()
+            self.nodes.append(Node(self, i, kind, extra=[*extra, *own]))
         for node in self.nodes:
             node.begin(wait=False, storage=(directories or {}).get(node.index))
         for node in self.nodes:

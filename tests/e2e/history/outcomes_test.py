@@ -92,7 +92,8 @@ def test_missed_incidents_are_listed_on_every_replica(first):
     """Outage goes to a receiver that responds with 400, and Brief ends within its group_wait, so
     neither is sent. Delivered is notified. The first node is tocsin or Alertmanager."""
     sink, config = start_sink()
-    cluster = Cluster(first, "tocsin", "tocsin", config=config)
+    quiet = ["--alerts.builtin=off"]  # The failing receiver would raise a fourth alert.
+    cluster = Cluster(first, "tocsin", "tocsin", config=config, tocsin_extra=quiet)
     replicas = cluster.nodes if first == "tocsin" else cluster.nodes[1:]
     post(cluster.nodes, "Outage", "Delivered", starts=time.time())
     for replica in replicas:
