@@ -68,6 +68,31 @@ def on_duty(server):
     return get_json(server.port, "/api/v2/tocsin/oncall")[0]["onDuty"]
 
 
+def test_member_that_cannot_be_reached_is_shown():
+    sink = Sink(lambda n, path, body: 400 if path in ("/third", "/own") else 200)
+    oncall = {
+        "rotation": rotation(),
+        "announce": {"changes": ["shifts"]},
+        "webhook_configs": [{"url": sink.url + "own"}],
+    }
+    server = Server(config(sink, oncall=oncall))
+    assert "has failed" not in ctl(server, "oncall")
+
+    def has_failed(name):
+        results = get_json(server.port, "/api/v2/tocsin/integrations")["integrations"]
+        return any(result["name"] == name and not result["ok"] for result in results)
+
+    ctl(server, "oncall", "override", "third")
+    wait_for("the failed announcement", lambda: has_failed("third/webhook[0]"), deadline=30)
+    post_alerts(server.port, alert("A"))
+    wait_for("the failure of another receiver", lambda: has_failed("oncall/webhook[0]"))
+    warnings = [line for line in ctl(server, "oncall").splitlines() if "has failed" in line]
+    assert warnings == [
+        "tocsinctl: warning: the last message to third/webhook[0] has failed: "
+        "unexpected status code 400"
+    ]
+
+
 def test_override_moves_the_page_and_is_recorded():
     sink = Sink()
     directory = pathlib.Path(scratch())

@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness.base import Server, call, get_json, skip_missing
+from harness.base import Server, Sink, alert, call, get_json, post_alerts, skip_missing, wait_for
 from harness.ui_lib import Browser
 
 pytestmark = [pytest.mark.extended, pytest.mark.busy]
@@ -49,4 +49,21 @@ def test_night_is_swapped_and_taken_back_on_a_phone():
     browser.agree()
     browser.see("The override has ended")
     assert overrides() == []
+    assert browser.errors() == []
+
+
+def test_member_that_cannot_be_reached_is_shown():
+    sink = Sink(lambda n, path, body: 400)
+    hook = f"webhook_configs: [{{url: '{sink.url}'}}]"
+    config = CONFIG.replace("oncall}", "oncall, group_wait: 0s}")
+    for member in ("first", "<b>second"):
+        config = config.replace(f"{{name: {member}}}", f"{{name: {member}, {hook}}}")
+    port = Server(config).port
+    post_alerts(port, alert("A"))
+    results = lambda: get_json(port, "/api/v2/tocsin/integrations")["integrations"]
+    wait_for("the failure", lambda: any(r.get("ok") is False for r in results()))
+
+    browser = Browser()
+    browser.load(port, "#/oncall")
+    browser.see("The last message to", "(webhook) has failed")
     assert browser.errors() == []

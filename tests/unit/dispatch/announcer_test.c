@@ -215,6 +215,19 @@ static void hand_over_reaches_both_members_and_the_team([[maybe_unused]] void **
     expect_text("secondary", "ShiftBegan", "description", "acknowledged 1 alert {name=\"a\"}");
 }
 
+static void member_that_cannot_be_reached_is_reported([[maybe_unused]] void **state)
+{
+    primary_receiver.outcome = SEND_FAIL;
+    start_rotation("primary, secondary", "shifts", "acks");
+    run_until("7m");
+
+    struct builtin_failing_receivers failing;
+    assert_true(reporter_take_failing_receivers(replica.reporter, &failing));
+    assert_int_equal(failing.n, 1);
+    ASSERT_STR(failing.v[0].name, "primary");
+    assert_true(mono_before(replica.now, failing.v[0].until));
+}
+
 static void long_shift_is_announced_once([[maybe_unused]] void **state)
 {
     start_rotation("primary", "shifts", "shifts");
@@ -263,6 +276,7 @@ int main()
         TEST(restart_announces_only_what_is_recent_and_unsent),
         TEST(broken_subscriber_is_retried_for_a_limited_time),
         TEST(hand_over_reaches_both_members_and_the_team),
+        TEST(member_that_cannot_be_reached_is_reported),
         TEST(long_shift_is_announced_once),
         TEST(override_and_reload_change_the_duty_too),
         TEST(member_on_duty_gets_the_changes_of_its_rotation),

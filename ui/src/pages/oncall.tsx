@@ -8,6 +8,7 @@ import { Dialog } from "../dialog";
 import { Empty, Loaded } from "../parts";
 import { useScopes } from "../roles";
 import type { Session } from "../types";
+import { destinationName } from "../words";
 
 interface Period {
   member: string;
@@ -31,6 +32,11 @@ interface Rotation {
   handOverAt?: string;
   shifts: (Period & { override?: string })[];
   overrides: Override[];
+}
+interface Integration {
+  name: string; // such as oncall/slack[0]
+  ok?: boolean;
+  error?: string;
 }
 
 const OVERRIDES = "api/v2/tocsin/oncall/overrides";
@@ -135,8 +141,17 @@ function OverrideDialog(props: {
   );
 }
 
-function RotationCard(props: { rotation: Rotation; session: Session; reload: () => void }) {
-  const { rotation, session, reload } = props;
+function RotationCard(props: {
+  rotation: Rotation;
+  integrations: Integration[];
+  session: Session;
+  reload: () => void;
+}) {
+  const { rotation, integrations, session, reload } = props;
+  const failures = integrations.filter(
+    ({ name, ok }) =>
+      ok === false && rotation.members.includes(name.slice(0, name.lastIndexOf("/"))),
+  );
   const mayChange = useScopes().length > 0 && rotation.inScope;
   const [swapped, setSwapped] = useState<Period>();
   const action = useAction(reload);
@@ -162,6 +177,11 @@ function RotationCard(props: { rotation: Rotation; session: Session; reload: () 
           `${rotation.next} takes over on ${formatLocal(rotation.handOverAt)}. `}
         Times are in {rotation.location}.
       </p>
+      {failures.map(({ name, error }) => (
+        <p class="trouble" key={name}>
+          The last message to {destinationName(name)} has failed: {error}
+        </p>
+      ))}
       <p class="dim">
         Calendars: <a href={calendarUrl({ receiver: rotation.receiver })}>all members</a>
         {[...new Set(rotation.members)].map((member) => (
@@ -209,6 +229,8 @@ function RotationCard(props: { rotation: Rotation; session: Session; reload: () 
 
 export function OnCallPage({ session }: { session: Session }) {
   const live = useTocsinApi<Rotation[]>("oncall");
+  const results = useTocsinApi<{ integrations: Integration[] }>("integrations", 30_000);
+  const integrations = results.data?.integrations ?? [];
   return (
     <div class="narrow">
       <Loaded live={live}>
@@ -221,7 +243,7 @@ export function OnCallPage({ session }: { session: Session }) {
             rotations.map((rotation) => (
               <RotationCard
                 key={rotation.receiver}
-                {...{ rotation, session }}
+                {...{ rotation, integrations, session }}
                 reload={live.reload}
               />
             ))

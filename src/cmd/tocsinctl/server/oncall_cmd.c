@@ -6,6 +6,7 @@
 
 #define ONCALL_PATH    "/tocsin/oncall"
 #define OVERRIDES_PATH "/tocsin/oncall/overrides"
+#define RESULTS_PATH   "/tocsin/integrations"
 
 /* Formats a time as the server has sent it, which is in the location of its rotation. */
 static struct str local_time(struct ctl *ctl, const json_t *object, const char *key)
@@ -121,6 +122,47 @@ static void print_rotations(struct ctl *ctl, const json_t *rotations)
     }
 }
 
+/* `integration` is a name such as "pager/webhook[0]". */
+static bool belongs_to_member(const json_t *rotations, struct str integration)
+{
+    const size_t slash = str_rfind_byte(integration, '/');
+    if (slash == STR_NPOS)
+        return false;
+    const struct str receiver = { integration.p, slash };
+    for (size_t i = 0; i < json_array_size(rotations); i++) {
+        const json_t *members = js_at(json_array_get(rotations, i), "members");
+        for (size_t k = 0; k < json_array_size(members); k++)
+            if (str_eq(js_text(json_array_get(members, k)), receiver))
+                return true;
+    }
+    return false;
+}
+
+/* Warns about each integration of a member whose last message has failed. */
+static bool warn_of_failures(struct ctl *ctl, const json_t *rotations)
+{
+    struct str body;
+    if (!ctl_api_ok(ctl, "GET", STR(RESULTS_PATH), /*body=*/STR_EMPTY, RESULTS_PATH,
+                    "getIntegrations", &body))
+        return false;
+    json_t *results = js_parse(body, &ctl->err);
+    if (!results)
+        return false;
+
+    const json_t *integrations = js_at(results, "integrations");
+    for (size_t i = 0; i < json_array_size(integrations); i++) {
+        const json_t *integration = json_array_get(integrations, i);
+        const struct str name = js_str(integration, "name");
+        if (json_is_false(js_at(integration, "ok")) && belongs_to_member(rotations, name)) {
+            const struct str error = ctl_one_line(ctl->arena, js_str(integration, "error"));
+            ctl_warn(ctl, arena_printf(ctl->arena, "the last message to %.*s has failed: %.*s",
+                                       STR_ARG(name), STR_ARG(error)));
+        }
+    }
+    json_decref(results);
+    return true;
+}
+
 static int run_show(struct ctl *ctl)
 {
     const struct show_flags *flags = ctl->command_flags;
@@ -134,8 +176,9 @@ static int run_show(struct ctl *ctl)
     else
         print_rotations(ctl, rotations);
     warn_of_double_duty(ctl, rotations, /*id=*/STR_EMPTY);
+    const bool ok = warn_of_failures(ctl, rotations);
     json_decref(rotations);
-    return 0;
+    return ok ? 0 : ctl_fail(ctl);
 }
 
 static const struct command show_command = {
