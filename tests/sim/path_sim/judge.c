@@ -378,15 +378,17 @@ static bool check_forecast(const struct story *story, const struct model *model,
     const int now = minute * MINUTE_S + FORECAST_S;
     const struct story_message *message = story->messages, *end = message + story->messages_count;
     unsigned closed = GROUP;
+    bool is_repeated_resolution = false;
     for (; message < end && (message->second <= now || !message->firing); message++) {
         if (!message->is_confirmed && now <= message->second + BACKOFF_S + TOLERANCE_S)
             return true;
+        is_repeated_resolution |= message->second > now && message->resolved & closed;
         closed = (closed & ~message->firing) | message->resolved;
     }
 
     /* A resolution that its rule repeats enters the group again, which is an event too. */
     const int paged_at = message < end ? message->second : INT_MAX;
-    const bool is_repeated_resolution = message < end && message->resolved & closed;
+    is_repeated_resolution |= message < end && message->resolved & closed;
     const int expected_at = story->forecasts[minute] ? story->forecasts[minute] : INT_MAX;
     const int until = paged_at < expected_at ? paged_at : expected_at;
     for (int second = now; second <= until; second++)
