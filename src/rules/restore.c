@@ -16,6 +16,8 @@
  *   was last returned, so the rule's expression is evaluated over the period before `last_alive`.
  *   Prometheus does not restore these alerts.
  *
+ * Unlike in Prometheus, a state that ends before it is written again gets a staleness marker too.
+ *
  * If the local storage of a ruler has no state for a rule, because the ruler is new or lost its
  * disk, it requests the state of the other replicas from its queriers. */
 #include "rules/rules_int.h"
@@ -36,6 +38,9 @@ struct stored_state {
     /* The time of a staleness marker after that, or RULE_NEVER. Storage format 5 also has one at
      * the beginning of a hold. */
     rule_time ended_at;
+
+    struct labels series; /* Its ALERTS_FOR_STATE series. Empty if another replica has that. */
+    bool is_own;          /* It belongs to this rule, and not to another of the same name. */
 };
 struct stored_states {
     struct stored_state *v;
@@ -147,9 +152,11 @@ static bool read_states_from(struct rule_eval *eval, struct storage *storage,
 
         /* Skip old states, and values that are not valid times. */
         const wall_ms oldest = ended_at == RULE_NEVER ? oldest_ms : oldest_hold_time(eval);
-        if (samples.t[last] >= oldest && samples.v[last] >= 0 && samples.v[last] < SECONDS_MAX)
+        if (samples.t[last] >= oldest && samples.v[last] >= 0 && samples.v[last] < SECONDS_MAX) {
             add_state(eval, out, series->labels, samples.v[last], samples.t[last] * RULE_NS_PER_MS,
                       ended_at);
+            out->v[out->n - 1].series = labels_copy(&eval->arena, series->labels);
+        }
     }
 
     columns_deinit(&samples);
@@ -502,8 +509,10 @@ static bool restore_absent(struct rule_eval *eval, struct map64 *absent, struct 
         const struct labels labels = alerting_labels(eval, &element);
         state =
             map64_remove(absent, series_key_of(&eval->scratch, eval->group->spec.seed, labels).a);
-        if (state)
-            restore_from_series(eval, state, &query, &run, series);
+        if (!state)
+            continue;
+        state->is_own = true;
+        restore_from_series(eval, state, &query, &run, series);
     }
     second_query_deinit(&query);
 
@@ -519,6 +528,7 @@ static bool restore_states(struct rule_eval *eval, const struct stored_states *s
     struct map64 absent = { 0 };
     for (struct stored_state *state = states->v; state < states->v + states->n; state++) {
         struct rule_alert *alert = alerting_find(eval->rule, state->key);
+        state->is_own = alert != nullptr;
         if (alert && alert->keep_firing_since == RULE_NEVER && state->ended_at == RULE_NEVER)
             restore_present(eval, state, alert);
         else if (state->last_alive / RULE_NS_PER_MS >= oldest_hold_time(eval))
@@ -528,6 +538,18 @@ static bool restore_states(struct rule_eval *eval, const struct stored_states *s
     const bool ok = absent.count == 0 || restore_absent(eval, &absent, err);
     map64_deinit(&absent);
     return ok;
+}
+
+/* The end of a restored alert needs a staleness marker, or the next restart restores it again. */
+static bool adopt_open_states(struct rule_eval *eval, const struct stored_states *states,
+                              struct err *err)
+{
+    struct labels *series = arena_alloc_array(&eval->arena, states->n, sizeof *series);
+    size_t count = 0;
+    for (const struct stored_state *state = states->v; state < states->v + states->n; state++)
+        if (state->is_own && state->series.n && state->ended_at == RULE_NEVER)
+            series[count++] = state->series;
+    return rule_adopt_series(eval, series, count, err);
 }
 
 /* ---- All rules of a group ---- */
@@ -544,7 +566,7 @@ static bool restore_rule(struct rule_eval *eval, struct err *err)
 
     /* keep_firing_for comes before a hold. */
     const bool ok = rule->spec.keep_firing_ms <= 0 || restore_kept(eval, &states, err);
-    return restore_states(eval, &states, err) && ok;
+    return restore_states(eval, &states, err) && adopt_open_states(eval, &states, err) && ok;
 }
 
 void rule_restore(struct rule_eval *eval)

@@ -222,6 +222,11 @@ bool rule_writer_add(struct rule_writer *writer, struct labels labels, double v,
  * failed or if the storage rejected any sample. */
 MUST_CHECK bool rule_writer_end(struct rule_writer *writer, struct err *err);
 
+/* Treats distinct series that an earlier process wrote as the rule's last result, so that they get
+ * a staleness marker unless its next result has them. */
+MUST_CHECK bool rule_adopt_series(struct rule_eval *eval, const struct labels *series, size_t count,
+                                  struct err *err);
+
 /* Writes a staleness marker at t_ms for each series. After a failure, the caller may retry. */
 MUST_CHECK bool rule_write_stale(const struct rule_env *env, const struct written_list *series,
                                  int64_t t_ms, struct err *err);

@@ -101,6 +101,27 @@ bool rule_writer_end(struct rule_writer *writer, struct err *err)
     return !writer->eval->rejected;
 }
 
+bool rule_adopt_series(struct rule_eval *eval, const struct labels *series, size_t count,
+                       struct err *err)
+{
+    struct appender *appender;
+    if (count == 0)
+        return true;
+    if (!storage_appender(eval->env->storage, &in_order, &appender, err))
+        return false;
+
+    /* An append is the only way to get a reference, which outlasts the rollback. */
+    for (size_t i = 0; i < count; i++) {
+        struct written entry = { .key = series_key_of(&eval->scratch, eval->group->spec.seed,
+                                                      series[i]) };
+        if (append_sample(appender, &entry.ref, &series[i], eval->query_ms, stale_nan()) ==
+            APPEND_OK)
+            series_cache_list_append(&eval->rule->written.last, &entry, 1);
+    }
+    append_rollback(appender);
+    return true;
+}
+
 bool rule_write_stale(const struct rule_env *env, const struct written_list *series, int64_t t_ms,
                       struct err *err)
 {

@@ -625,6 +625,18 @@ static void alert_that_ended_during_a_restart_is_resolved_by_the_next_scrapes(vo
     expect(settings, "---|--o", "ppF|ppR");
 }
 
+/* Each alert ends before the process has written its state for the first time. */
+static void alert_that_ended_after_one_restart_is_not_restored_by_the_next(
+    [[maybe_unused]] void **state)
+{
+    struct settings settings = { .grace = 20, .for_steps = 3 };
+    expect(settings, "XXXX|ooo|XXXX", "pppF|.R.|pppF");
+    expect(settings, "XXXX|XXo|XXXX", "pppF|ppR|pppF");
+    expect(settings, "XX|ooo|XXXX", "pp|...|pppF");
+    settings.restores_at_once = true;
+    expect(settings, "XXXX|o|XXXX", "pppF|R|pppF");
+}
+
 /* The second rule finds the state of the first under its own name. */
 static void rule_restores_no_alert_of_another_rule_with_its_name(void **state)
 {
@@ -677,6 +689,7 @@ int main(void)
         cmocka_unit_test(restart_interrupts_a_range),
         cmocka_unit_test(alert_that_ended_during_a_restart_is_resolved_by_the_next_scrapes),
         cmocka_unit_test(rule_restores_no_alert_of_another_rule_with_its_name),
+        cmocka_unit_test(alert_that_ended_after_one_restart_is_not_restored_by_the_next),
         cmocka_unit_test(alert_without_instance_is_held_across_a_restart),
     };
     return cmocka_run_group_tests(tests, NULL, end);
