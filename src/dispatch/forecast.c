@@ -45,8 +45,11 @@ static wall_ms flush_from(const struct dispatch *dispatcher, const struct group 
     const wall_ms next = mono_before(timer, MONO_NEVER) ? wall_of(dispatcher, timer) : NEVER;
     if (route->kind != ROUTE_CONFIGURED) {
         const struct group *leader = dispatch_group_find(dispatcher, route->configured, group->fp);
-        if (leader)
-            return min_i64(next >= from ? next : NEVER, flush_from(dispatcher, leader, from));
+        if (leader) {
+            /* A flush of the leader flushes the group too, which sets its timer again. */
+            const bool is_first = next >= from && next < flush_from(dispatcher, leader, /*from=*/0);
+            return is_first ? next : flush_from(dispatcher, leader, from);
+        }
     }
     const int64_t interval_ms = route->group_interval_ms;
     return next + (max_i64(from - next, 0) + interval_ms - 1) / interval_ms * interval_ms;
