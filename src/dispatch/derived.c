@@ -310,7 +310,7 @@ static void postpone_step(struct dispatch *dispatcher, const struct group *group
         const bool was_sent = (!group->checked_before && event.time <= known.notified_at) ||
                               (notify_known_has(&known, slot->value->nflog_hash) &&
                                known.notified_at >= alerts[i].reopened_at);
-        if (!was_sent && !dispatch_group_is_relieved(dispatcher, group, slot, DUTY_STEPS))
+        if (!was_sent && !dispatch_group_reliever(dispatcher, group, slot, DUTY_STEPS))
             dispatch_group_report(dispatcher, group, slot, event);
     }
 }

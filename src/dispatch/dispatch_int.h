@@ -292,11 +292,11 @@ void dispatch_group_flush_by(struct dispatch *dispatcher, struct group *group, m
 bool dispatch_group_report(struct dispatch *dispatcher, const struct group *group,
                            struct alert_slot *slot, struct alert_event event);
 
-/* Returns true if time intervals mute the last flush of a group, but not another route of `member`
- * that has the same log entries, or escalation steps with the same state. */
+/* If time intervals mute the last flush of a group, returns an unmuted group of `member` that has
+ * the same log entries, or escalation steps with the same state. Otherwise returns nullptr. */
 enum group_duty { DUTY_LOG, DUTY_STEPS };
-bool dispatch_group_is_relieved(const struct dispatch *dispatcher, const struct group *group,
-                                const struct alert_slot *member, enum group_duty duty);
+struct group *dispatch_group_reliever(const struct dispatch *dispatcher, const struct group *group,
+                                      const struct alert_slot *member, enum group_duty duty);
 
 /* Journals the timer of the group. */
 void dispatch_group_save(struct dispatch *dispatcher, const struct group *group);

@@ -744,24 +744,39 @@ static void report_later_ends(struct dispatch *dispatcher, const struct group *g
                                   (struct alert_event){ .kind = ALERT_FLUSHED });
 }
 
-bool dispatch_group_is_relieved(const struct dispatch *dispatcher, const struct group *group,
-                                const struct alert_slot *member, enum group_duty duty)
+struct group *dispatch_group_reliever(const struct dispatch *dispatcher, const struct group *group,
+                                      const struct alert_slot *member, enum group_duty duty)
 {
     const struct route *route = group->route;
     const struct wire_time at = wire_time_from_ms(group->checked_at);
     struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, member);
     if (!cached || route_is_open_at(route, at))
-        return false;
+        return nullptr;
     for (size_t i = 0; i < cached->set->n_all; i++) {
-        const struct group *other = dispatch_route_cache_groups(cached)[i];
+        struct group *other = dispatch_route_cache_groups(cached)[i];
         if (!other || other->route->state_id != route->state_id ||
             !route_is_open_at(other->route, at))
             continue;
         if (duty == DUTY_STEPS ? other->route->step > 0
                                : str_eq(other->identity->key, group->identity->key))
-            return true;
+            return other;
     }
-    return false;
+    return nullptr;
+}
+
+/* Returns true if another group is responsible for the log entries of a flush that is starting.
+ * That group may lack the alerts that have ended, and it takes over a failed delivery at once. */
+static bool hand_over_log(struct dispatch *dispatcher, const struct group *group,
+                          const struct notify_alert *alerts, size_t n)
+{
+    if (route_is_open_at(group->route, dispatcher->wall))
+        return false;
+    struct group *other = nullptr;
+    for (size_t i = 0; i < n && !other; i++)
+        other = dispatch_group_reliever(dispatcher, group, alerts[i].slot, DUTY_LOG);
+    if (other && group->failed)
+        dispatch_group_flush_by(dispatcher, other, dispatcher->now);
+    return other != nullptr;
 }
 
 void dispatch_group_progress(void *arg, void *owner, enum notify_progress progress)
@@ -867,7 +882,7 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
     dispatch_derived_flush_now(dispatcher, group);
 
     struct notify_flush_spec spec = dispatch_group_spec(dispatcher, group);
-    spec.is_relieved = dispatch_group_is_relieved(dispatcher, group, alerts[0].slot, DUTY_LOG);
+    spec.is_relieved = hand_over_log(dispatcher, group, alerts, n);
     if (is_derived)
         dispatch_derived_complete_spec(dispatcher, group, &spec);
     spec.departed_count = dispatch_departed_append(dispatcher, group->log_id, &alerts, n);
