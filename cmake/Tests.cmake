@@ -209,7 +209,7 @@ register_simulation(tsdb_model              1     3    3         20        200)
 register_simulation(tsdb_model.cuts         0     1    1         4         100   --cuts)
 if(BUILD_KIND STREQUAL "release")
   # Sequences of four events that once failed, and that the gate does not reach.
-  foreach(seed IN ITEMS 0x1fa2 0x20ba 0x219d 0x447a 0x4c95)
+  foreach(seed IN ITEMS 0x1fa2 0x20ba 0x219d 0x447a 0x4c95 0x6351)
     register_test(sim_path_sim.${seed} sim gate COMMAND sim_path_sim --events=4 --seed ${seed})
   endforeach()
   register_test(sim_tsdb_model.many_operations sim long COMMAND sim_tsdb_model --seeds 20 --ops 100000)

@@ -287,6 +287,10 @@ static bool check_duties(struct receiver *receiver, struct muting muting)
 
     const unsigned ended = find_overdue(receiver, DUTY_FLUSH, ~moment->may_linger);
     receiver->news |= ended;
+
+    /* A firing after a recorded end opens nothing until it is paged (rule 10). */
+    if (receiver->name == CHAT)
+        receiver->open &= ~(ended & receiver->may_be_recorded);
     for (enum subject subject = A; subject <= B; subject++)
         if (ended & 1u << subject)
             receiver->steps_from[subject] = 0;
