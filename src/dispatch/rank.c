@@ -2,6 +2,7 @@
  * the alerts that matter least (alert/budget.h). It runs only while memory is short. */
 #include "dispatch/dispatch_int.h"
 
+#include "alert/page.h"
 #include "model/matcher_effort.h"
 
 /* Ranking cannot be deferred as routing can. After this much matching in one event, the remaining
@@ -51,7 +52,7 @@ struct alert_rank dispatch_rank_alert(void *arg, struct labels labels)
     const enum inhibit_role role =
         inhibitor_predict(dispatcher->inhibitor, dispatcher->wall, labels);
     const bool is_heartbeat = str_eq(labels_get(labels, STR("alertname")), STR("HeartbeatMissed"));
-    if (role == INHIBIT_SOURCE || is_heartbeat)
+    if (role == INHIBIT_SOURCE || is_heartbeat || page_is_alert(labels))
         rank.kind = ALERT_RANK_PROTECTED;
     else if (role == INHIBIT_MUTED ||
              silencer_predict(dispatcher->silencer, dispatcher->wall, labels))

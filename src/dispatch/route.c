@@ -8,6 +8,7 @@
 #include "dispatch/route_int.h"
 
 #include "alert/builtin.h"
+#include "alert/page.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "dispatch/route_config.h"
@@ -20,6 +21,7 @@ static const size_t INDEX_CHILDREN_MIN = 8; /* Fewer children are tried one by o
 
 /* What the key and the ID of a derived route append to those of its origin, before a label set. */
 static const struct str key_suffixes[] = {
+    [ROUTE_CONFIGURED] = STR_INIT("/page"),
     [ROUTE_ESCALATION] = STR_INIT("/escalation"),
     [ROUTE_FALLBACK] = STR_INIT("/fallback"),
     [ROUTE_MEMBER] = STR_INIT("/rotation"),
@@ -306,19 +308,12 @@ static bool derive_members(struct compiler *compiler, struct route *owner)
     return true;
 }
 
-/* Derives the routes of the route, whose configuration is `own`. */
-static bool derive_routes(struct compiler *compiler, struct route *route,
-                          const struct route_config *own, const struct route_config *inherited)
+/* Derives the fallbacks, the members and the steps of a route of the kind ROUTE_CONFIGURED. */
+static bool derive_all(struct compiler *compiler, struct route *route,
+                       const struct delayed_receiver *steps, size_t steps_count)
 {
-    if (!compiler->env->receivers)
-        return true;
-
     route->state_id = state_id_of(route);
-
-    const size_t integrations_count =
-        compiler->env->receivers[route->receiver_index].n + (route->rotation ? 1 : 0);
-    const struct route_config *steps = route_config_steps(own, inherited, integrations_count);
-    route->steps_count = steps->escalation_count;
+    route->steps_count = steps_count;
     int64_t *after_ms =
         arena_alloc_array(&compiler->tree->arena, route->steps_count, sizeof *after_ms);
     route->steps_after_ms = after_ms;
@@ -327,11 +322,55 @@ static bool derive_routes(struct compiler *compiler, struct route *route,
     if (!derive_fallbacks(compiler, route, /*last=*/NULL))
         return false;
 
-    if (!derive_steps(compiler, route, steps->escalation, steps->escalation_count, after_ms))
+    if (!derive_steps(compiler, route, steps, steps_count, after_ms))
         return false;
 
     route->derived_first = u32_from_size(compiler->tree->n + first);
     route->derived_count = u32_from_size(compiler->tree->derived_count - first);
+    return true;
+}
+
+/* Derives the routes of the route, whose configuration is `own`. */
+static bool derive_routes(struct compiler *compiler, struct route *route,
+                          const struct route_config *own, const struct route_config *inherited)
+{
+    if (!compiler->env->receivers)
+        return true;
+    const size_t integrations_count =
+        compiler->env->receivers[route->receiver_index].n + (route->rotation ? 1 : 0);
+    const struct route_config *steps = route_config_steps(own, inherited, integrations_count);
+    return derive_all(compiler, route, steps->escalation, steps->escalation_count);
+}
+
+/* Adds the route for the pages to each receiver that can notify somebody. */
+static bool add_page_routes(struct compiler *compiler)
+{
+    static const struct str group_by[] = { STR_INIT(PAGE_LABEL), STR_INIT("alertname") };
+    const struct route *root = &compiler->tree->v[0].route;
+    const struct route pattern = { .key = root->key,
+                                   .id = root->id,
+                                   .labels = root->labels,
+                                   .group_by = group_by,
+                                   .group_by_count = ARRAY_LEN(group_by),
+                                   .names_receiver = true,
+                                   .is_for_pages = true,
+                                   .group_interval_ms = 60 * 1000,
+                                   .repeat_interval_ms = 30 * 60 * 1000 };
+
+    for (size_t i = 0; i < compiler->env->receivers_count; i++) {
+        const struct notify_receiver *receiver = &compiler->env->receivers[i];
+        if (receiver->n == 0 && !receiver->rotation)
+            continue;
+        const struct label to = { STR("to"), receiver->name };
+        struct route *route =
+            derive(compiler, &pattern, ROUTE_CONFIGURED, receiver->name, (struct labels){ &to, 1 });
+        if (!route)
+            return false;
+        route->configured = nullptr;
+        map_put(&compiler->tree->pages, route->receiver, route);
+        if (!derive_all(compiler, route, receiver->steps, receiver->steps_count))
+            return false;
+    }
     return true;
 }
 
@@ -511,6 +550,7 @@ struct route_tree *route_tree_new(const struct route_config *root, const struct 
     uint32_t index;
     bool ok = compile(&compiler, root, /*parent=*/NULL, root, /*sibling=*/0, &index);
     ASSERT(!ok || compiler.next == n);
+    ok = ok && (!env->has_pages || add_page_routes(&compiler));
 
     map_deinit(&compiler.windows);
     map_deinit(&compiler.receivers);
@@ -537,6 +577,7 @@ void route_tree_release(struct route_tree *tree)
     for (size_t i = 0; i < tree->n; i++)
         for (size_t k = 0; k < tree->v[i].route.matchers.n; k++)
             regex_release(tree->v[i].route.matchers.v[k].re);
+    map_deinit(&tree->pages);
     mem_free(tree->v);
     arena_deinit(&tree->arena);
     mem_free(tree);

@@ -26,7 +26,10 @@ struct route_config;
  * fallback and each member of the rotation of every route's receiver, and for a member's own steps.
  * A derived route has the settings of the configured one, with another receiver, key and ID. Its
  * groups therefore have their own timers and log entries. Derived routes are numbered after the
- * configured ones and are not children of any route. */
+ * configured ones and are not children of any route.
+ *
+ * Each receiver can also have a route for its pages (alert/page.h). That is a configured route in
+ * all respects, but is numbered among the derived ones. */
 enum route_kind { ROUTE_CONFIGURED, ROUTE_ESCALATION, ROUTE_FALLBACK, ROUTE_MEMBER };
 
 struct route {
@@ -46,6 +49,7 @@ struct route {
     bool group_by_all;
     bool continues;
     bool names_receiver; /* The receiver is not merely that of the root. */
+    bool is_for_pages;   /* It is the route for the pages to a receiver, or derives from that. */
     int64_t group_wait_ms, group_interval_ms, repeat_interval_ms;
     struct labels labels; /* Templates, merged over the parent's labels. */
     const struct notify_window *mute, *active;
@@ -99,6 +103,7 @@ struct route_env {
     size_t receivers_count;
     const struct notify_window *windows; /* If NULL, intervals are not resolved. */
     size_t windows_count;
+    bool has_pages; /* Each receiver gets a route for its pages. */
 };
 
 /* Compiles a tree and returns it with one reference. It borrows the rotations and the windows' time
@@ -118,7 +123,8 @@ const struct route *route_tree_at(const struct route_tree *tree, size_t index);
 struct notification_origin route_notification_origin(const struct route *route);
 
 /* Stores in out, in order, the indexes of at most max routes that match labels. Returns the total
- * number of matches, which never exceeds route_tree_count(). */
+ * number of matches, which never exceeds route_tree_count(). A page matches only the route for its
+ * receiver, if there is one, whose index is below route_tree_count_all(). */
 size_t route_tree_match(const struct route_tree *tree, struct labels labels, uint32_t *out,
                         size_t max);
 

@@ -3,6 +3,7 @@
 #ifndef TOCSIN_DISPATCH_ROUTE_INT_H
 #define TOCSIN_DISPATCH_ROUTE_INT_H
 
+#include "base/map.h"
 #include "base/refcount.h"
 #include "dispatch/route.h"
 
@@ -41,6 +42,7 @@ struct route_tree {
     size_t n;
     struct route **derived; /* In the arena. derived[i] has the index n + i. */
     size_t derived_count, derived_capacity;
+    struct map pages; /* Maps the name of a receiver to the route for its pages. */
 };
 
 uint64_t route_child_hash(struct str name, struct str value);

@@ -9,6 +9,7 @@
  * A router keeps one copy of each distinct set of routes. */
 #include "dispatch/route_int.h"
 
+#include "alert/page.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/refcount.h"
@@ -32,6 +33,15 @@ struct walk {
 static bool node_matches(struct walk *walk, const struct route_node *node)
 {
     return matchers_match_counted(&node->route.matchers, walk->labels, /*shares=*/0, &walk->steps);
+}
+
+static void add_match(struct walk *walk, const struct route *route)
+{
+    ASSERT(walk->n == 0 || walk->n > walk->max ||
+           walk->out[walk->n - 1] < route->index); /* R1 of route.c */
+    if (walk->n < walk->max)
+        walk->out[walk->n] = route->index;
+    walk->n++;
 }
 
 static void walk_node(struct walk *walk, const struct route_node *node);
@@ -105,22 +115,26 @@ static void walk_node(struct walk *walk, const struct route_node *node)
     }
 
     /* A route is a match itself only if none of its children is. */
-    if (child_matched)
-        return;
+    if (!child_matched)
+        add_match(walk, &node->route);
+}
 
-    ASSERT(walk->n == 0 || walk->n > walk->max ||
-           walk->out[walk->n - 1] < node->route.index); /* R1 of route.c */
-    if (walk->n < walk->max)
-        walk->out[walk->n] = node->route.index;
-    walk->n++;
+/* A page whose receiver has been removed is routed like any alert, so that it still arrives. */
+static void walk_tree(struct walk *walk)
+{
+    const struct str paged = page_alert_receiver(walk->labels);
+    const struct route *route = paged.n ? map_get(&walk->tree->pages, paged) : nullptr;
+    if (route)
+        add_match(walk, route);
+    else if (node_matches(walk, &walk->tree->v[0]))
+        walk_node(walk, &walk->tree->v[0]);
 }
 
 size_t route_tree_match(const struct route_tree *tree, struct labels labels, uint32_t *out,
                         size_t max)
 {
     struct walk walk = { .tree = tree, .labels = labels, .out = out, .max = max };
-    if (node_matches(&walk, &tree->v[0]))
-        walk_node(&walk, &tree->v[0]);
+    walk_tree(&walk);
     return walk.n;
 }
 
@@ -161,8 +175,7 @@ const struct route_set *router_match(struct router *router, struct labels labels
     struct walk walk = {
         .tree = router->tree, .labels = labels, .out = router->scratch, .max = router->tree->n
     };
-    if (node_matches(&walk, &router->tree->v[0]))
-        walk_node(&walk, &router->tree->v[0]);
+    walk_tree(&walk);
     ASSERT(walk.n <= walk.max); /* Each route is visited at most once. */
     router->steps += walk.steps;
 
@@ -173,13 +186,13 @@ const struct route_set *router_match(struct router *router, struct labels labels
 
     size_t n_all = walk.n;
     for (size_t i = 0; i < walk.n; i++)
-        n_all += router->tree->v[router->scratch[i]].route.derived_count;
+        n_all += route_tree_at(router->tree, router->scratch[i])->derived_count;
 
     set = mem_alloc(sizeof *set + n_all * sizeof *set->v);
     set->n = set->n_all = walk.n;
     memcpy(set->v, key.p, key.n);
     for (size_t i = 0; i < walk.n; i++) {
-        const struct route *route = &router->tree->v[set->v[i]].route;
+        const struct route *route = route_tree_at(router->tree, set->v[i]);
         for (uint32_t k = 0; k < route->derived_count; k++)
             set->v[set->n_all++] = route->derived_first + k;
     }

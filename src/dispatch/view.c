@@ -201,8 +201,8 @@ static void set_groups(struct view_builder *builder)
     ASSERT(!cache->view.groups && !cache->identities);
     cache->view.groups = mem_alloc_array(dispatcher->groups_count, sizeof *cache->view.groups);
     cache->identities = mem_alloc_array(dispatcher->groups_count, sizeof(struct group_identity *));
-    builder->first_group_of =
-        mem_alloc_array(route_tree_count(cache->view.routes), sizeof(struct dispatch_group_row *));
+    builder->first_group_of = mem_alloc_array(route_tree_count_all(cache->view.routes),
+                                              sizeof(struct dispatch_group_row *));
     for (size_t i = 0; i < dispatcher->groups_count; i++)
         if (dispatcher->groups[i]->route->kind == ROUTE_CONFIGURED)
             set_group(builder, cache->view.groups_count++, dispatcher->groups[i]);

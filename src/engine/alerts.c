@@ -6,6 +6,7 @@
  * what a broadcast misses. It also carries renewals to the replicas that do not receive them. */
 #include "engine/engine_int.h"
 
+#include "alert/page.h"
 #include "base/wire/pb.h"
 
 /* Encoded records are journaled and broadcast once they reach this size. */
@@ -174,6 +175,26 @@ static void report_over_budget(struct engine_request *request, const struct aler
             request->over_budget, request->specs_count, STR_ARG(name));
 }
 
+/* Returns the alert of a sender without the label that would make it a page. */
+static const struct alert_spec *as_ordinary_alert(struct arena *arena,
+                                                  const struct alert_spec *spec)
+{
+    if (!page_is_alert(spec->labels))
+        return spec;
+
+    struct label *labels = arena_alloc_array(arena, spec->labels.n, sizeof *labels);
+    for (size_t i = 0; i < spec->labels.n; i++) {
+        labels[i] = spec->labels.v[i];
+        if (str_eq(labels[i].name, STR(PAGE_LABEL)))
+            labels[i].name = STR("exported_" PAGE_LABEL);
+    }
+    struct alert_spec *renamed = ARENA_NEW(arena, struct alert_spec);
+    *renamed = *spec;
+    renamed->labels = labels_normalize(labels, spec->labels.n);
+    renamed->fp = labels_fingerprint(renamed->labels);
+    return renamed;
+}
+
 void engine_store_alerts(struct alert_engine *engine, struct engine_time now,
                          struct engine_request *request)
 {
@@ -181,6 +202,7 @@ void engine_store_alerts(struct alert_engine *engine, struct engine_time now,
     struct dispatch_alert slice[DISPATCH_ALERTS_MAX];
     const struct alert_spec *first_rejected = NULL;
     request->over_budget = 0;
+    arena_reset(&engine->record_arena);
     if (publication) {
         /* The time is that of the reports, which may have waited in the mailbox. */
         const struct wire_time at = request->specs_count ? request->specs[0].updated_at : now.wall;
@@ -191,7 +213,8 @@ void engine_store_alerts(struct alert_engine *engine, struct engine_time now,
     for (size_t at = 0; at < request->specs_count;) {
         size_t n = 0;
         for (; at < request->specs_count && n < ARRAY_LEN(slice); at++)
-            slice[n++] = (struct dispatch_alert){ .spec = &request->specs[at] };
+            slice[n++] = (struct dispatch_alert){ .spec = as_ordinary_alert(&engine->record_arena,
+                                                                            &request->specs[at]) };
         engine_apply_alerts(engine, now, slice, n, ALERT_FROM_SENDER);
 
         for (const struct dispatch_alert *alert = slice; alert < slice + n; alert++) {

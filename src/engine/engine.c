@@ -46,8 +46,10 @@ void alert_engine_dispatch_event(struct alert_engine *engine, struct engine_time
                                  const struct dispatch_event *event)
 {
     engine_run_dispatcher(engine, now, event);
-    if (event && event->kind == DISPATCH_CONFIG)
+    if (event && event->kind == DISPATCH_CONFIG) {
         engine_heartbeats_configure(engine, event->config);
+        engine_pages_configure(engine, event->config);
+    }
     if (event && event->kind == DISPATCH_LOW_MEMORY && engine->gc.state == GC_IDLE)
         engine->gc.state = GC_EARLY;
 }
@@ -161,6 +163,8 @@ void alert_engine_step(struct alert_engine *engine, struct engine_time now)
         engine_scan_alerts(engine, now);
     if (is_due(engine->heartbeats.step_at, now))
         engine_heartbeats_step(engine, now);
+    if (is_due(engine_pages_deadline(engine), now))
+        engine_pages_step(engine, now);
     collect_alerts(engine, now);
     if (is_due(engine_space_deadline(engine), now))
         engine_space_step(engine, now);
@@ -179,7 +183,8 @@ mono_ms alert_engine_deadline(const struct alert_engine *engine)
     earliest = mono_min(earliest, mono_min(budget_deadline(engine), engine_scan_deadline(engine)));
     earliest =
         mono_min(earliest, mono_min(engine->heartbeats.step_at, engine_space_deadline(engine)));
-    earliest = mono_min(earliest, engine_attach_deadline(engine));
+    earliest =
+        mono_min(earliest, mono_min(engine_attach_deadline(engine), engine_pages_deadline(engine)));
     return mono_min(mono_min(earliest, reporter_deadline(engine->reporter)),
                     mono_min(engine_disk_deadline(engine), engine_snapshot_deadline(engine)));
 }
@@ -194,7 +199,7 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
     engine->options.alerts.process_id = rng_u64(&rng);
     engine->alerts = alert_store_new(&engine->options.alerts);
     engine->rule_groups = rule_groups_new(engine->alerts, options->shard);
-    engine->saving.scan_at = engine->heartbeats.step_at = MONO_NEVER;
+    engine->saving.scan_at = engine->heartbeats.step_at = engine->pages.step_at = MONO_NEVER;
     metric_stats_init(alert_engine_metrics, alert_engine_metrics_count, &engine->stats);
     engine->silences = silence_store_new(&options->silences);
     engine->nflog = nflog_new(options->retention_ms);
@@ -232,6 +237,7 @@ void alert_engine_free(struct alert_engine *engine)
     alert_engine_output_reset(engine);
     engine_merge_queue_free(engine);
     engine_heartbeats_configure(engine, /*config=*/NULL);
+    engine_pages_configure(engine, /*config=*/nullptr);
     metric_stats_deinit(alert_engine_metrics, alert_engine_metrics_count, &engine->stats);
 
     journal_close(engine->journal);

@@ -9,6 +9,7 @@
  *      merge.c           silences and notification log entries from peers
  *      silences.c        silence requests
  *      heartbeats.c      heartbeats and their alerts
+ *      pages.c           the alerts of pages
  *      alerts.c          alerts from senders, rule groups and peers
  *      dispatcher.c      steps of the dispatcher
  *      journal_writer.c  journal batches and test writes
@@ -94,6 +95,13 @@ struct engine_heartbeats {
     size_t n;
     struct notify_receivers *owner; /* Keeps their configuration alive. */
     mono_ms step_at;                /* When engine_heartbeats_step() is due. */
+};
+
+/* The progress of pages.c. */
+struct engine_pages {
+    struct notify_receivers *receivers; /* Retained, for the external URL. */
+    uint64_t version;                   /* That of the struct page_list at the last step. */
+    mono_ms step_at;
 };
 
 /* The schedule of journal batches and syncs (journal_writer.c). */
@@ -203,6 +211,7 @@ struct alert_engine {
     struct dispatch *dispatch;
     struct reporter *reporter;
     struct engine_heartbeats heartbeats;
+    struct engine_pages pages;
     struct engine_alert_gc gc;
 
     /* Persistence. */
@@ -338,6 +347,15 @@ void engine_heartbeats_receive(struct alert_engine *engine, struct engine_time n
 /* Fires, renews and resolves the HeartbeatMissed alerts. */
 void engine_heartbeats_step(struct alert_engine *engine, struct engine_time now);
 void engine_heartbeats_update_gauges(struct alert_engine *engine, struct engine_time now);
+
+/* ---- pages.c ---- */
+
+/* Takes the external URL from config, which is NULL at the end. */
+void engine_pages_configure(struct alert_engine *engine, const struct dispatch_config *config);
+
+/* Fires and resolves the alerts of pages. Call it only when due. */
+void engine_pages_step(struct alert_engine *engine, struct engine_time now);
+mono_ms engine_pages_deadline(const struct alert_engine *engine);
 
 /* ---- journal_writer.c ---- */
 

@@ -349,6 +349,12 @@ const struct ack *ack_index_find_last(const struct ack_index *index, const struc
     return NULL;
 }
 
+const struct ack *ack_index_find_any(const struct ack_index *index, fingerprint fp)
+{
+    const struct ack_list *list = map64_get(&index->lists, fp);
+    return list && list->n > 0 ? list->v[0].ack : nullptr;
+}
+
 wall_ms ack_index_ended_at(const struct ack_index *index, const struct alert_slot *slot,
                            struct wire_time now)
 {

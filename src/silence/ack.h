@@ -125,6 +125,9 @@ const struct ack *ack_index_find_slot(const struct ack_index *index, const struc
 const struct ack *ack_index_find_last(const struct ack_index *index, const struct alert_slot *slot,
                                       struct wire_time now);
 
+/* Returns an acknowledgement of any incident of the alert, also one that has ended, or NULL. */
+const struct ack *ack_index_find_any(const struct ack_index *index, fingerprint fp);
+
 /* Returns when the last acknowledgement of a stored alert expired or was removed. Returns 0 if its
  * incident has had none, or still has one. */
 wall_ms ack_index_ended_at(const struct ack_index *index, const struct alert_slot *slot,

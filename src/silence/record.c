@@ -11,6 +11,7 @@
  *   further bounds checks. */
 #include "silence/record_int.h"
 
+#include "alert/page.h"
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "base/regex/effort.h"
@@ -666,6 +667,6 @@ bool silence_matches(const struct silence *silence, struct labels labels)
     for (size_t i = 0; i < silence->sets_count; i++)
         if (silence_has_equalities(silence, i, labels, &(uint64_t){ 0 }) &&
             matchers_match_bounded(silence_selector(silence, i), labels, silence->sets_count))
-            return true;
+            return !page_is_alert(labels);
     return false;
 }

@@ -122,7 +122,8 @@ static inline struct str silence_author(const struct silence *silence)
     return str_trim(silence->created_by).n ? silence->created_by : STR("an unnamed author");
 }
 
-/* Returns true if the silence matches the labels, whatever its state and its time interval. */
+/* Returns true if the silence matches the labels, whatever its state and its time interval. No
+ * silence matches a page (alert/page.h). */
 bool silence_matches(const struct silence *silence, struct labels labels);
 
 struct silence_stats {

@@ -18,6 +18,7 @@
  *   own share are the oldest dropped. */
 #include "silence/store_int.h"
 
+#include "alert/page.h"
 #include "base/crypto/ids.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -203,6 +204,15 @@ static void index_entry(struct silence_store *store, struct entry *entry)
     if (!entry->value->uncompiled)
         ack_index_add(store->acks, entry->value);
     override_list_add(&store->overrides, entry->value);
+    page_list_add(&store->pages, entry->value);
+}
+
+/* Removes the value of an entry from the lists of the records that are not ordinary silences. */
+static void unlist_value(struct silence_store *store, const struct silence *value)
+{
+    ack_index_remove(store->acks, value);
+    override_list_remove(&store->overrides, value);
+    page_list_remove(&store->pages, value);
 }
 
 static void entry_remove(struct silence_store *store, struct entry *entry)
@@ -211,8 +221,7 @@ static void entry_remove(struct silence_store *store, struct entry *entry)
     withdraw_entry(store, entry);
     set_tombstone(store, entry, /*tombstone=*/false);
     silence_index_remove(&store->index, entry);
-    ack_index_remove(store->acks, entry->value);
-    override_list_remove(&store->overrides, entry->value);
+    unlist_value(store, entry->value);
     const struct entry *live = map_remove(&store->by_id, entry->value->id);
     ASSERT(live == entry && store->entries[entry->at] == entry); /* S1 */
 
@@ -302,8 +311,7 @@ static struct entry *store_value(struct silence_store *store, const struct silen
                      wire_time_cmp(entry->value->ends_at, entry->value->updated_at) == 0 ||
                      wire_time_cmp(entry->value->ends_at, value->ends_at) < 0;
         withdraw_entry(store, entry);
-        ack_index_remove(store->acks, entry->value);
-        override_list_remove(&store->overrides, entry->value);
+        unlist_value(store, entry->value);
         subtract_bytes(store, entry->value);
         silence_release(entry->value);
     }
@@ -488,6 +496,7 @@ void silence_store_free(struct silence_store *store)
     silence_index_deinit(&store->index);
     ack_index_free(store->acks);
     mem_free(store->overrides.v);
+    mem_free(store->pages.v);
     buf_deinit(&store->scratch);
     mem_free(store);
 }
@@ -995,6 +1004,9 @@ bool silence_store_set(struct silence_store *store, struct wire_time now,
         memcpy(id_out, prev->id.p, min_size(prev->id.n, SILENCE_ID_TEXT));
     } else {
         size_t count = silence_store_count(store);
+        if (page_is_marker_set(spec->sets) &&
+            !page_list_admit(&store->pages, spec->created_by, now, err))
+            return false;
         if (!spec->uses_reserve && store->options.silences_max > 0 &&
             count + 1 > (uint64_t)store->options.silences_max)
             return err_set(err, ERR_LIMIT, "exceeded maximum number of silences: %zu (limit: %lld)",
@@ -1264,6 +1276,11 @@ const struct override_list *silence_store_overrides(const struct silence_store *
     return &store->overrides;
 }
 
+const struct page_list *silence_store_pages(const struct silence_store *store)
+{
+    return &store->pages;
+}
+
 size_t silence_store_count(const struct silence_store *store)
 {
     return store->by_id.count - store->tombstones_count;
@@ -1297,7 +1314,7 @@ bool silence_store_match_set(struct silence_store *store, const struct silence *
         steps = min_u64(steps, bound);
     }
     store->steps += steps;
-    return matches;
+    return matches && !page_is_alert(labels);
 }
 
 struct match_walk {

@@ -7,6 +7,7 @@
 #include "base/map.h"
 #include "model/matcher_effort.h"
 #include "silence/override.h"
+#include "silence/page.h"
 #include "silence/record_int.h"
 #include "silence/silence.h"
 
@@ -128,6 +129,7 @@ struct silence_store {
     size_t free_count, free_capacity;
     struct index index;
     struct ack_index *acks;
+    struct page_list pages;
     struct override_list overrides;
     uint64_t version, queries;
     uint64_t steps;     /* See silencer_steps(). */

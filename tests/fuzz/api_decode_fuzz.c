@@ -3,6 +3,7 @@
 #include "api/alertmanager/acks.h"
 #include "api/alertmanager/alerts_decode.h"
 #include "api/alertmanager/oncall.h"
+#include "api/alertmanager/page.h"
 #include "api/alertmanager/silence_decode.h"
 #include "api/alertmanager/test_notification.h"
 #include "api/time_param.h"
@@ -41,6 +42,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (override_request_parse(&a, in, &override, &(struct err){ 0 }))
             (void)!rotation_parse_time(&(struct rotation){ 0 }, override.starts_at, &(wall_ms){ 0 },
                                        &(struct err){ 0 });
+        (void)!page_request_parse(&a, in, &(struct page_spec){}, &(struct err){});
         struct test_request test;
         (void)!test_request_parse(&a, in, &test, &(struct err){ 0 });
     } else {

@@ -177,7 +177,7 @@ struct dispatch_config alert_fixture_read(const char *yaml)
     owner->receivers.free = config_owner_free;
 
     struct route_env env = { receivers, config->alertmanager->receivers_count, windows,
-                             windows_count };
+                             windows_count, /*has_pages=*/true };
     struct route_tree *tree = route_tree_new(config->alertmanager->route, &env, &err);
     if (!tree)
         die("routes", &err);

@@ -21,6 +21,7 @@
 
 #include "alert/builtin.h"
 #include "alert/inhibit/rule_config.h"
+#include "alert/page.h"
 #include "base/heap.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -143,7 +144,7 @@ static uint64_t filter_of_matchers(const struct matchers *matchers)
 static bool is_source(struct inhibitor *inhibitor, const struct inhibit_rule *rule,
                       struct labels labels)
 {
-    if (!matches(inhibitor, &rule->source, labels))
+    if (!matches(inhibitor, &rule->source, labels) || page_is_alert(labels))
         return false;
     for (size_t i = 0; i < rule->source.n; i++)
         if (rule->source.v[i].op == MATCH_EQ && str_eq(rule->source.v[i].name, STR("alertname")))
@@ -500,7 +501,8 @@ static const struct alert_slot *source_by_rule(struct inhibitor *inhibitor,
                                 first_source(inhibitor, &compiled->one_sided, key, now, slot),
                             *two_sided =
                                 first_source(inhibitor, &compiled->two_sided, key, now, slot);
-    if ((!one_sided && !two_sided) || !matches(inhibitor, &compiled->rule->target, labels))
+    if ((!one_sided && !two_sided) || !matches(inhibitor, &compiled->rule->target, labels) ||
+        page_is_alert(labels))
         return NULL;
 
     /* Prefer the source that lasts longer. A two-sided source cannot inhibit a two-sided target. */

@@ -112,7 +112,8 @@ static void write_routes(struct listing *listing)
     struct json_writer *w = &listing->json;
     struct buf text = { 0 };
     size_t routes_count = route_tree_count(tree);
-    struct route_count *counts = arena_alloc_array(listing->arena, routes_count, sizeof *counts);
+    struct route_count *counts =
+        arena_alloc_array(listing->arena, route_tree_count_all(tree), sizeof *counts);
     uint32_t *matched = arena_alloc_array(listing->arena, routes_count, sizeof *matched);
 
     count_routes(listing, counts);

@@ -13,6 +13,7 @@
 #include "model/matcher_json.h"
 #include "silence/ack.h"
 #include "silence/override.h"
+#include "silence/page.h"
 #include "silence/recurring.h"
 
 #define CHUNK_BYTES (48 * 1024)
@@ -99,7 +100,7 @@ static void end_listing(void *arg)
 
 /* Returns true if the silence belongs in the list. A silence with several matcher sets makes the
  * request fail, as in Alertmanager, but here it is skipped once it has expired. Overrides are
- * listed only on request, because clients expire all that they find in the list. */
+ * listed only on request and pages never, because clients expire all that they find in the list. */
 static bool is_listed(const struct silence_listing *listing, const struct silence *silence)
 {
     const enum silence_state state = silence_state_at(silence, listing->now);
@@ -107,7 +108,8 @@ static bool is_listed(const struct silence_listing *listing, const struct silenc
            (silence->sets_count <= 1 || state != SILENCE_EXPIRED) &&
            (listing->with_overrides ||
             !override_decode(silence, &(struct rotation_override){ 0 })) &&
-           !api_cancelled(listing->call) && silence_has_matchers(silence, &listing->filters);
+           !page_is_record(silence) && !api_cancelled(listing->call) &&
+           silence_has_matchers(silence, &listing->filters);
 }
 
 static void select_silences(struct silence_listing *listing)
@@ -368,6 +370,13 @@ static bool check_interval(const struct config *config, const struct silence_spe
                    bind_quote(name).text);
 }
 
+static bool check_no_page(const struct silence_spec *spec, struct err *err)
+{
+    return spec->sets_count == 0 || !page_is_marker_set(spec->sets) ||
+           err_set(err, ERR_INVALID,
+                   "matchers: send a page through /api/v2/tocsin/oncall/pages instead");
+}
+
 /* Decodes the body into call->op.silence.spec. Calls proceed if the client may store that silence,
  * and otherwise responds with an error. */
 static void admit_silence(struct api_call *call, void (*proceed)(struct api_call *call))
@@ -386,6 +395,7 @@ static void admit_silence(struct api_call *call, void (*proceed)(struct api_call
     if (!silence_scope_check_posted(call, spec))
         return;
     if (!silence_check_times(spec, call->now, &err) || !check_interval(call->config, spec, &err) ||
+        !check_no_page(spec, &err) ||
         !ack_check_submitted(spec, call->now, call->api->ack_max_age_ms, &err) ||
         (policy && !silence_policy_check(&policy->silences, spec, call->now, &err))) {
         api_respond_string(call, 400, err_text(&err));

@@ -104,7 +104,7 @@ static const struct route *route_for(struct arena *arena, const struct route_tre
     }
     for (size_t i = 0; i < route_tree_count_all(tree); i++) {
         const struct route *route = route_tree_at(tree, i);
-        if (str_eq(route->receiver, request->receiver))
+        if (!route->is_for_pages && str_eq(route->receiver, request->receiver))
             return route;
     }
     return route_tree_at(tree, 0);

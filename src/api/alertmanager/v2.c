@@ -219,6 +219,8 @@ static const struct api_route routes[] = {
       ACCESS_SILENCE,
       CLASS_CRITICAL,
       0 },
+    { { "GET", "/tocsin/oncall/receivers" }, api_get_page_receivers, ACCESS_READ, CLASS_READ, 0 },
+    { { "POST", "/tocsin/oncall/pages" }, api_post_page, ACCESS_SILENCE, CLASS_CRITICAL, 0 },
     { { "GET", "/tocsin/heartbeats" }, api_get_heartbeats, ACCESS_READ, CLASS_READ, 0 },
     { { "POST", "/tocsin/heartbeats/:name" },
       api_post_heartbeat,

@@ -34,6 +34,8 @@ void api_post_acks(struct api_call *call);
 void api_get_oncall(struct api_call *call);
 void api_post_override(struct api_call *call);
 void api_delete_override(struct api_call *call);
+void api_get_page_receivers(struct api_call *call);
+void api_post_page(struct api_call *call);
 
 /* Handlers below /api/v2/tocsin, in alertmanager/. api_get_session() also works without the
  * Alertmanager component. */

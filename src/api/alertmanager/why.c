@@ -840,7 +840,8 @@ static void write_route(struct why *why, const struct subject *subject,
     if (discards)
         buf_c(text, "; the receiver has no integration");
     step_begin(out, "route", path->muted_by_interval.n || discards ? STOPS : PASSES, text);
-    jw_kv_u64(out, STR("route"), route->index);
+    if (!route->is_for_pages)
+        jw_kv_u64(out, STR("route"), route->index);
     jw_object_end(out);
 
     labels_write(text, path->lookup.group);

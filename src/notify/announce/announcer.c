@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "model/matcher_effort.h"
+#include "silence/page.h"
 
 #include <stdlib.h>
 
@@ -82,6 +83,8 @@ bool announce_may_concern(const struct announcer *announcer, const struct announ
 {
     struct ack ack;
     struct rotation_override override;
+    if (page_is_record(silence))
+        return false;
     if (announce_decode_ack(silence, &ack))
         return ack_may_concern(announcer, &ack, &config->labels);
     if (!override_decode(silence, &override))

@@ -58,7 +58,7 @@ struct notify_receiver {
     const struct notify_integration *v; /* Ordered by enum receiver_kind, then by idx. */
     size_t n;
     const struct delayed_receiver *fallback; /* NULL if there is none. */
-    const struct delayed_receiver *steps;    /* They run while it is on duty as a member. */
+    const struct delayed_receiver *steps;    /* They run for its duty as a member, and for pages. */
     size_t steps_count;
     const struct rotation *rotation;        /* NULL if there is none. */
     const struct announce_config *announce; /* NULL if there is none. */
@@ -73,7 +73,7 @@ struct notify_receivers {
     struct refcount refs;
     const struct notify_receiver *v;
     size_t n;            /* Those that routes use. */
-    size_t unused_count; /* The others follow them. They get only the resolutions that are owed. */
+    size_t unused_count; /* The others follow them. They get only pages and owed resolutions. */
     struct str external_url;
     void *context;               /* Owns the memory of this struct. */
     void (*free)(void *context); /* Called at the last release, on any thread. */

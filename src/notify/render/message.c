@@ -9,6 +9,7 @@
 #include "notify/render/message.h"
 
 #include "alert/naming.h"
+#include "alert/page.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/minmax.h"
@@ -666,8 +667,9 @@ static void add_links(struct arena *arena, struct message *message, const struct
             : (struct message_link){ STR("View"), message->group_url };
     message->links[MESSAGE_LINK_RUNBOOK] =
         (struct message_link){ STR("Runbook"), first_runbook(arena, data, survey) };
-    message->links[MESSAGE_LINK_SILENCE] =
-        (struct message_link){ STR("Silence"), message_url(arena, links.silence) };
+    if (!page_is_alert(data->group_labels))
+        message->links[MESSAGE_LINK_SILENCE] =
+            (struct message_link){ STR("Silence"), message_url(arena, links.silence) };
     message->links[MESSAGE_LINK_SOURCE] =
         (struct message_link){ STR("Source"), message_url(arena, survey->lead->generator_url) };
 }

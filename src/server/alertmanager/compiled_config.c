@@ -176,7 +176,13 @@ static bool build_routes(struct compiled_config *compiled, struct err *err)
     const struct config *config = compiled->config;
     size_t n;
     const struct notify_window *windows = config_windows(config, &compiled->arena, &n);
-    const struct route_env env = { compiled->receivers.v, compiled->receivers.n, windows, n };
+    const struct route_env env = {
+        .receivers = compiled->receivers.v,
+        .receivers_count = compiled->receivers.n + compiled->receivers.unused_count,
+        .windows = windows,
+        .windows_count = n,
+        .has_pages = true,
+    };
     compiled->routes = route_tree_new(config->alertmanager->route, &env, err);
     return compiled->routes != NULL;
 }

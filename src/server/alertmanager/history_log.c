@@ -16,6 +16,7 @@
 #include "io/os/mailbox.h"
 #include "silence/ack.h"
 #include "silence/override.h"
+#include "silence/page.h"
 
 #define INBOX_MAX 64
 
@@ -514,7 +515,7 @@ void history_log_silence(struct history_log *log, wall_ms now, const struct sile
     struct ack ack;
     enum history_kind kind =
         change->kind == SILENCE_EXPIRED_NOW ? HISTORY_SILENCE_EXPIRED : HISTORY_SILENCED;
-    if (log->retention_ms == 0)
+    if (log->retention_ms == 0 || page_is_record(silence)) /* The history has the page's alert. */
         return;
     if (ack_decode(silence, &ack)) {
         add_ack(log, now, change, &ack, kind);

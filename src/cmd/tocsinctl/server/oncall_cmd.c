@@ -1,4 +1,4 @@
-/* The subcommands of `oncall`, which show who is on duty, and create and remove overrides. */
+/* The subcommands of `oncall`, which show who is on duty, change that, and page a receiver. */
 #include "cmd/tocsinctl/commands_int.h"
 
 #include "base/url/url.h"
@@ -6,6 +6,7 @@
 
 #define ONCALL_PATH    "/tocsin/oncall"
 #define OVERRIDES_PATH "/tocsin/oncall/overrides"
+#define PAGES_PATH     "/tocsin/oncall/pages"
 #define RESULTS_PATH   "/tocsin/integrations"
 
 /* Formats a time as the server has sent it, which is in the location of its rotation. */
@@ -375,10 +376,92 @@ static const struct command cancel_command = {
     .examples = "% oncall cancel 5f1c7a52-8d0e-4b6a-9c33-2e7b1d4a90f8",
 };
 
+/* ---- oncall page ---- */
+
+struct page_flags {
+    struct str receiver, author, comment;
+    struct str_list matchers;
+};
+static const struct flag page_flags[] = {
+    CTL_FLAG(STR, struct page_flags, comment, "comment", 'c', NULL,
+             "Note that says what you need. It is required.", .placeholder = "TEXT"),
+    CTL_FLAG(STR, struct page_flags, author, "author", 'a', NULL,
+             "Author of the page. The default is the name of your account.", .placeholder = "NAME"),
+};
+static const struct command_arg page_args[] = {
+    ARG(struct page_flags, receiver, "receiver", /*repeated=*/false,
+        "Receiver to notify, such as a rotation or a member."),
+    ARG(struct page_flags, matchers, "matcher-groups", /*repeated=*/true,
+        "Matchers for the alerts to which the page links."),
+};
+
+/* Sets *link to the place in the web UI that lists the matching alerts. */
+static bool link_to_alerts(struct ctl *ctl, struct str_list arguments, struct str *link)
+{
+    struct matchers matchers;
+    if (!ctl_parse_matchers(ctl, ctl_matcher_texts(ctl, arguments), &matchers))
+        return false;
+
+    struct buf filter = {}, text = {};
+    matchers_write(&filter, &matchers);
+    matchers_deinit(&matchers);
+    buf_c(&text, "#/alerts?silenced=true&inhibited=true&muted=true&filter=");
+    http_query_escape(&text, arena_str_take(ctl->arena, &filter));
+    *link = arena_str_take(ctl->arena, &text);
+    return true;
+}
+
+static int run_page(struct ctl *ctl)
+{
+    const struct page_flags *flags = ctl->command_flags;
+    struct str link = STR_EMPTY;
+    if (flags->receiver.n == 0)
+        return ctl_fail_missing_argument(ctl, "receiver");
+    if (flags->matchers.n && !link_to_alerts(ctl, flags->matchers, &link))
+        return ctl_fail(ctl);
+
+    struct buf body = {};
+    struct json_writer writer;
+    json_writer_init(&writer, &body);
+    jw_object(&writer);
+    jw_kv(&writer, STR("receiver"), flags->receiver);
+    jw_kv(&writer, STR("comment"), flags->comment);
+    jw_kv(&writer, STR("link"), link);
+    jw_kv(&writer, STR("createdBy"), flags->author.p ? flags->author : ctl_user_name(ctl->arena));
+    jw_object_end(&writer);
+
+    struct str response;
+    if (!ctl_api_ok(ctl, "POST", STR(PAGES_PATH), arena_str_take(ctl->arena, &body), PAGES_PATH,
+                    "postPage", &response))
+        return ctl_fail(ctl);
+    json_t *page = ctl_json_parse(response, &ctl->err);
+    if (!page)
+        return ctl_fail(ctl);
+
+    ctl_print_id(ctl, js_str(page, "id"));
+    if (ctl_shows_notes(ctl))
+        ctl_print_note(arena_printf(
+            ctl->arena, "%s: paging %.*s; \"%s alert\" lists the page until it is acknowledged\n",
+            ctl->name, STR_ARG(flags->receiver), ctl->name));
+    json_decref(page);
+    return 0;
+}
+
+static const struct command page_command = {
+    .name = "page",
+    .run = run_page,
+    .values_bytes = sizeof(struct page_flags),
+    FLAGS(page_flags),
+    ARGS(page_args),
+    .help = "Page a colleague or a rotation, and print the ID.\n\n"
+            "The page fires until it is acknowledged, for at most four hours.",
+    .examples = "% oncall page second DiskFull --comment='The disk is still filling up'",
+};
+
 const struct command oncall_command = {
     .name = "oncall",
-    COMMANDS(&show_command, &override_command, &cancel_command),
+    COMMANDS(&show_command, &override_command, &cancel_command, &page_command),
     .is_extension = true,
-    .help = "Show who is on duty, and swap shifts.",
+    .help = "Show who is on duty, swap shifts, and page a colleague.",
     .examples = "% oncall",
 };
