@@ -67,3 +67,37 @@ def test_member_that_cannot_be_reached_is_shown():
     browser.load(port, "#/oncall")
     browser.see("The last message to", "(webhook) has failed")
     assert browser.errors() == []
+
+
+def test_colleague_is_paged_from_a_notification_on_a_phone():
+    sink = Sink()
+    hook = f"webhook_configs: [{{url: '{sink.url}'}}]"
+    config = CONFIG.replace("oncall}", "first, group_wait: 0s}")
+    for member in ("first", "<b>second"):
+        config = config.replace(f"{{name: {member}}}", f"{{name: {member}, {hook}}}")
+    port = Server(config).port
+    post_alerts(port, alert("DiskFull"))
+    fingerprint = wait_for("the alert", sink.bodies)[0]["alerts"][0]["fingerprint"]
+
+    browser = Browser()
+    browser.phone(small=True)
+    browser.load(port, f"#/notification?alerts={fingerprint}")
+    browser.press("button", "Page a colleague")
+    browser.fill("Receiver", "<b>second")
+    browser.fill("Note", "I need the <i>password")
+    browser.type("dialog [name=createdBy]", "ann")
+    browser.shot("page-dialog")
+    assert browser.violations() == []
+    browser.press("dialog button", "Send page")
+    browser.see("Paging <b>second")
+
+    (page,) = wait_for("the page", lambda: sink.bodies()[1:])[0]["alerts"]
+    browser.load(port, f"#/notification?alerts={page['fingerprint']}")
+    browser.see("Page from ann", "I need the <i>password")
+    browser.shot("page")
+    browser.load(port, page["generatorURL"][page["generatorURL"].index("#") :])
+    browser.see("DiskFull")
+    browser.load(port, "#/oncall")
+    browser.see("Page a colleague")
+    browser.shot("page-oncall")
+    assert browser.errors() == []

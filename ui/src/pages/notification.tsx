@@ -42,6 +42,7 @@ import {
   firingCount,
   knownCount,
 } from "./incident";
+import { PageButton } from "./page_dialog";
 import { RelatedLinks } from "./related";
 import { SilenceDialog } from "./silence";
 import { type IsLocal, type Source, SourceLink, useIsLocal } from "./source";
@@ -57,6 +58,13 @@ function selectionOf(place: Place): URLSearchParams {
     if (value) selection.set(name, value);
   }
   return selection;
+}
+
+/* A page has room for only some alerts in its link. The group still selects all that fire. */
+function incidentLink(selection: URLSearchParams): string {
+  const params = new URLSearchParams(selection);
+  if (params.has("alerts")) params.set("alerts", params.get("alerts")!.split(",", 50).join(","));
+  return `#/notification?${params}`;
 }
 
 function sourceOf({ alert, labels, beganAt, resolvedAt, generatorURL }: Member): Source {
@@ -125,10 +133,11 @@ export default function NotificationPage({ place, session }: { place: Place; ses
                 done={live.reload}
               />
             )}
-            {counts.silenced < firingCount(incident) && (
+            {counts.silenced < firingCount(incident) && !incident.common.__page__ && (
               <button onClick={() => setForm("silence")}>Silence</button>
             )}
           </IfMaySilence>
+          <PageButton session={session} link={incidentLink(selection)} />
           <Limitation incident={incident} />
         </IncidentCard>
         {firingCount(incident) === 0 && (

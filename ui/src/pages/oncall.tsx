@@ -9,6 +9,7 @@ import { Empty, Loaded } from "../parts";
 import { useScopes } from "../roles";
 import type { Session } from "../types";
 import { destinationName } from "../words";
+import { PageButton } from "./page_dialog";
 
 interface Period {
   member: string;
@@ -233,6 +234,9 @@ export function OnCallPage({ session }: { session: Session }) {
   const integrations = results.data?.integrations ?? [];
   return (
     <div class="narrow">
+      <div class="actions">
+        <PageButton session={session} />
+      </div>
       <Loaded live={live}>
         {(rotations) =>
           rotations.length === 0 ? (
