@@ -45,6 +45,9 @@
  * that were planned, as "START/END" in RFC 3339 format. */
 #define SILENCE_PLANNED_ANNOTATION STR("tocsin_planned")
 
+/* When a silence is replaced, this annotation keeps the ID of its successor (conflict.h). */
+#define SILENCE_REPLACED_ANNOTATION STR("tocsin_replaced_by")
+
 /* The limit for the cost of one silence, in the steps of regex_cost(). */
 #define SILENCE_STEPS_MAX 2000000
 

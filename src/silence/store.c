@@ -30,6 +30,7 @@
 #include "base/wire/varint.h"
 #include "model/interval_config.h"
 #include "silence/ack.h"
+#include "silence/conflict.h"
 #include "silence/override.h"
 #include "silence/recurring.h"
 
@@ -774,34 +775,33 @@ static void plan_change(struct silence_store *store, struct silence_changes *cha
     changes->v[changes->n++].silence = silence;
 }
 
-/* Returns the annotations of a silence with SILENCE_PLANNED_ANNOTATION. A large silence
- * does without it, because it could then exceed a limit. */
-static struct labels with_planned_times(struct arena *arena, const struct silence *silence)
+/* Returns sorted annotations in which one is added or replaced. */
+static struct labels with_annotation(struct arena *arena, struct labels old, struct label added)
 {
-    const struct labels old = silence->annotations;
-    if (silence->record.n >= SILENCE_ANNOTATIONS_MAX)
-        return old;
-
-    struct buf times = { 0 };
-    rfc3339_write_ms(&times, silence->starts_at);
-    buf_byte(&times, '/');
-    rfc3339_write_ms(&times, silence->ends_at);
-
-    const struct str name = SILENCE_PLANNED_ANNOTATION;
     struct label *all = arena_alloc_array(arena, old.n + 1, sizeof *all);
     size_t count = 0;
-    for (size_t i = 0; i < old.n && str_cmp(old.v[i].name, name) < 0; i++)
+    for (size_t i = 0; i < old.n && str_cmp(old.v[i].name, added.name) < 0; i++)
         all[count++] = old.v[i];
-    all[count++] = (struct label){ name, arena_str_take(arena, &times) };
+    all[count++] = added;
     for (size_t i = 0; i < old.n; i++)
-        if (str_cmp(old.v[i].name, name) > 0)
+        if (str_cmp(old.v[i].name, added.name) > 0)
             all[count++] = old.v[i];
     return (struct labels){ all, count };
 }
 
-/* Returns the version of a silence that ends now. The caller owns the reference. */
+static struct label planned_times(struct arena *arena, const struct silence *silence)
+{
+    struct buf times = { 0 };
+    rfc3339_write_ms(&times, silence->starts_at);
+    buf_byte(&times, '/');
+    rfc3339_write_ms(&times, silence->ends_at);
+    return (struct label){ SILENCE_PLANNED_ANNOTATION, arena_str_take(arena, &times) };
+}
+
+/* Returns the version of a silence that ends now. `successor` is the ID of the silence that
+ * replaces it, or empty. The caller owns the reference. */
 static struct silence *build_expired(struct silence_store *store, const struct silence *prev,
-                                     struct wire_time now)
+                                     struct str successor, struct wire_time now)
 {
     /* The decoded parts of an uncompiled silence do not represent its record. */
     ASSERT(!prev->uncompiled);
@@ -810,8 +810,16 @@ static struct silence *build_expired(struct silence_store *store, const struct s
     arena_init(&arena, ARENA_NO_LIMIT);
     const bool is_pending = silence_state_at(prev, now) == SILENCE_PENDING;
     parts.starts_at = is_pending ? now : prev->starts_at;
-    if (is_pending || (prev->sets_count > 0 && recurring_interval(prev->sets).n > 0))
-        parts.annotations = with_planned_times(&arena, prev);
+
+    /* A huge silence gets no further annotations, because it could then exceed a limit. */
+    const bool has_room = prev->record.n < SILENCE_RECORD_BYTES_MAX / 8 &&
+                          prev->annotations.n + 2 <= SILENCE_ANNOTATIONS_MAX;
+    if (has_room && (is_pending || (prev->sets_count > 0 && recurring_interval(prev->sets).n > 0)))
+        parts.annotations = with_annotation(&arena, parts.annotations, planned_times(&arena, prev));
+    if (has_room && successor.n)
+        parts.annotations = with_annotation(
+            &arena, parts.annotations, (struct label){ SILENCE_REPLACED_ANNOTATION, successor });
+
     parts.ends_at = now;
     parts.updated_at = newer_than(now, prev);
     struct err err;
@@ -922,22 +930,9 @@ static void uuid_v4(struct rng *rng, char out[SILENCE_ID_TEXT])
     memcpy(out, text, SILENCE_ID_TEXT);
 }
 
-/* Fails with ERR_CONFLICT unless prev is the version that the client has seen, or the result of an
- * earlier attempt of the same request. */
-static bool check_unchanged(const struct silence *prev, const struct silence_spec *spec,
-                            struct wire_time now, struct err *err)
+static const struct silence *lookup(const void *store, struct str id)
 {
-    if (silence_state_at(prev, now) == SILENCE_EXPIRED)
-        return err_set(err, ERR_CONFLICT, "the silence has already expired");
-
-    const bool is_repetition =
-        silence_sets_eq(prev->sets, prev->sets_count, spec->sets, spec->sets_count) &&
-        wire_time_to_ms(prev->starts_at) == wire_time_to_ms(spec->starts_at) &&
-        wire_time_to_ms(prev->ends_at) == wire_time_to_ms(spec->ends_at) &&
-        str_eq(prev->comment, spec->comment) && str_eq(prev->created_by, spec->created_by) &&
-        labels_eq(prev->annotations, spec->annotations);
-    return wire_time_to_ms(prev->updated_at) == spec->seen_updated_at || is_repetition ||
-           err_set(err, ERR_CONFLICT, "the silence has been changed in the meantime");
+    return silence_store_get(store, id);
 }
 
 /* Returns true if both sets mark an acknowledgement, an override or a recurring silence. */
@@ -974,17 +969,17 @@ bool silence_store_set(struct silence_store *store, struct wire_time now,
         return err_set(err, ERR_NOT_FOUND, "silence not found");
 
     /* The result of an earlier attempt takes the place of the silence that the request names. */
-    const struct silence *earlier = spec->new_id.n ? silence_store_get(store, spec->new_id) : NULL;
+    char unused_id[SILENCE_ID_TEXT];
+    const struct silence *earlier = silence_find_attempt(spec->new_id, lookup, store, unused_id);
     if (earlier) {
+        if (!silence_check_attempt(earlier, spec->created_by, now, err))
+            return false;
         const enum silence_state state = silence_state_at(earlier, now);
-        if (state == SILENCE_EXPIRED)
-            return err_set(err, ERR_CONFLICT,
-                           "an earlier attempt was stored, and has since expired");
         if (state == SILENCE_ACTIVE && wire_time_cmp(parts.starts_at, now) <= 0)
             parts.starts_at = earlier->starts_at;
         prev = earlier;
         parts.id = earlier->id;
-    } else if (prev && spec->seen_updated_at && !check_unchanged(prev, spec, now, err)) {
+    } else if (prev && spec->seen_updated_at && !silence_check_unchanged(prev, spec, now, err)) {
         return false;
     }
 
@@ -1011,8 +1006,8 @@ bool silence_store_set(struct silence_store *store, struct wire_time now,
             count + 1 > (uint64_t)store->options.silences_max)
             return err_set(err, ERR_LIMIT, "exceeded maximum number of silences: %zu (limit: %lld)",
                            count, (long long)store->options.silences_max);
-        if (spec->new_id.n == SILENCE_ID_TEXT && !earlier)
-            memcpy(id_out, spec->new_id.p, SILENCE_ID_TEXT);
+        if (spec->new_id.n == SILENCE_ID_TEXT)
+            memcpy(id_out, unused_id, SILENCE_ID_TEXT);
         else
             uuid_v4(rng, id_out);
         parts.id = str_of(id_out, SILENCE_ID_TEXT);
@@ -1032,7 +1027,8 @@ bool silence_store_set(struct silence_store *store, struct wire_time now,
     }
 
     if (!in_place && prev)
-        plan_change(store, changes, SILENCE_EXPIRED_NOW, build_expired(store, prev, now));
+        plan_change(store, changes, SILENCE_EXPIRED_NOW,
+                    build_expired(store, prev, silence->id, now));
     plan_change(store, changes, in_place ? SILENCE_UPDATED : SILENCE_CREATED, silence);
     return true;
 }
@@ -1045,7 +1041,8 @@ bool silence_store_expire(struct silence_store *store, struct wire_time now, str
     if (!prev)
         return err_set(err, ERR_NOT_FOUND, "silence not found");
     if (silence_state_at(prev, now) != SILENCE_EXPIRED)
-        plan_change(store, changes, SILENCE_EXPIRED_NOW, build_expired(store, prev, now));
+        plan_change(store, changes, SILENCE_EXPIRED_NOW,
+                    build_expired(store, prev, /*successor=*/STR_EMPTY, now));
     return true;
 }
 

@@ -11,6 +11,7 @@
  * the next responder. An empty comment removes it. */
 #include "api/alertmanager/acks.h"
 
+#include "api/alertmanager/events_int.h"
 #include "api/alertmanager/silence_scope.h"
 #include "api/alertmanager/silence_write.h"
 #include "api/alertmanager/v2.h"
@@ -40,6 +41,8 @@ struct ack_call {
     fingerprint *alerts;
     wall_ms *starts;
     struct wire_time silence_starts_at;
+
+    wall_ms seen_updated_at; /* The parameter ifUpdatedAt, or 0. */
 };
 
 static bool read_fingerprints(struct json_reader *reader, struct ack_request *request)
@@ -314,6 +317,7 @@ static void on_alerts_of_change(struct api_op *op)
     op->silence.spec = ack_encode(call->req->arena, spec);
     op->silence.spec.id = state->request.id;
     op->silence.spec.starts_at = state->silence_starts_at;
+    op->silence.spec.seen_updated_at = state->seen_updated_at;
     api_submit(call, API_SILENCE_SET, on_stored);
 }
 
@@ -395,6 +399,9 @@ void api_post_acks(struct api_call *call)
         api_respond_bad(call, STR("createdBy: a name is required"));
         return;
     }
+
+    if (!api_event_param_time(call, STR("ifUpdatedAt"), &state->seen_updated_at))
+        return;
 
     call->op.state = state;
     call->op.silence.id = state->request.id;

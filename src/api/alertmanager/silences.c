@@ -12,18 +12,20 @@
 #include "base/json/writer.h"
 #include "model/matcher_json.h"
 #include "silence/ack.h"
+#include "silence/conflict.h"
 #include "silence/override.h"
 #include "silence/page.h"
 #include "silence/recurring.h"
 
 #define CHUNK_BYTES (48 * 1024)
 
-/* Writes the annotations, if there are any apart from SILENCE_PLANNED_ANNOTATION. */
+/* Writes the annotations, if there are any apart from those that the store adds. */
 static void write_annotations(struct json_writer *w, struct labels annotations)
 {
     bool is_open = false;
     for (size_t i = 0; i < annotations.n; i++) {
-        if (str_eq(annotations.v[i].name, SILENCE_PLANNED_ANNOTATION))
+        if (str_eq(annotations.v[i].name, SILENCE_PLANNED_ANNOTATION) ||
+            str_eq(annotations.v[i].name, SILENCE_REPLACED_ANNOTATION))
             continue;
         if (!is_open)
             jw_key_object(w, STR("annotations"));
@@ -54,6 +56,8 @@ static void write_silence(struct json_writer *w, const struct silence *silence,
     const struct str planned = labels_get(silence->annotations, SILENCE_PLANNED_ANNOTATION);
     if (with_planned && planned.n)
         jw_kv(w, STR("planned"), planned);
+    if (with_planned && silence_replaced_by(silence).n)
+        jw_kv(w, STR("replacedBy"), silence_replaced_by(silence));
     jw_kv(w, STR("comment"), silence->comment);
     jw_kv(w, STR("createdBy"), silence->created_by);
     api_write_time(w, STR("endsAt"), silence->ends_at);
@@ -222,13 +226,21 @@ static bool matches_search(struct silence_page *page, const struct silence *sile
     return listing_contains_nocase(buf_view(&page->text), page->search);
 }
 
+static void write_counts(struct json_writer *w, struct str key, const size_t *by_state)
+{
+    jw_key_object(w, key);
+    for (enum silence_state state = SILENCE_ACTIVE; state <= SILENCE_EXPIRED; state++)
+        jw_kv_u64(w, silence_state_text(state), by_state[state]);
+    jw_object_end(w);
+}
+
 static void write_page(struct api_op *op)
 {
     struct silence_page *page = op->state;
     struct silence_listing *listing = &page->listing;
     struct json_writer *w = &listing->json;
     size_t counts[ARRAY_LEN(listing->wanted)] = { 0 };
-    int64_t total = 0;
+    size_t totals[ARRAY_LEN(listing->wanted)] = { 0 };
     listing->view = op->silences;
     listing->now = op->now;
     if (!api_op_ok(op, 500, end_listing))
@@ -245,19 +257,17 @@ static void write_page(struct api_op *op)
         if (ack_decode(silence, &ack))
             continue;
         counts[state]++;
-        if (state != page->state || !matches_search(page, silence))
+        if (!matches_search(page, silence))
             continue;
-        if (total < page->limit)
+        if (state == page->state && (int64_t)totals[state] < page->limit)
             write_silence(w, silence, listing->call->config, listing->now, /*with_planned=*/true);
-        total++;
+        totals[state]++;
     }
     jw_array_end(w);
 
-    jw_kv_i64(w, STR("total"), total);
-    jw_key_object(w, STR("counts"));
-    for (enum silence_state state = SILENCE_ACTIVE; state <= SILENCE_EXPIRED; state++)
-        jw_kv_u64(w, silence_state_text(state), counts[state]);
-    jw_object_end(w);
+    jw_kv_u64(w, STR("total"), totals[page->state]);
+    write_counts(w, STR("counts"), counts);
+    write_counts(w, STR("totals"), totals);
     jw_object_end(w);
 
     buf_deinit(&page->text);

@@ -73,6 +73,27 @@ def test_update_of_a_changed_silence_is_refused_unless_it_is_a_repetition(
     assert unexpired(port) == []
 
 
+def test_update_of_a_replaced_silence_names_the_successor(port):
+    """The value makes the record larger than most."""
+    path = "/api/v2/silence/" + post_silence(port, silence({"job": "a" * 9000}))
+    seen = get_json(port, path)
+    successor = post_silence(port, seen | {"matchers": silence({"job": "b"})["matchers"]})
+    guarded = "silences?ifUpdatedAt=" + seen["updatedAt"]
+    assert post(port, guarded, seen, 409) == "the silence has been replaced by " + successor
+    assert get_json(port, path + "?planned=true")["replacedBy"] == successor
+    assert get_json(port, path).keys() == seen.keys()
+
+
+def test_update_of_a_changed_acknowledgement_is_refused(port):
+    post_alerts(port, alert("A"))
+    fingerprints = [get_json(port, "/api/v2/alerts")[0]["fingerprint"]]
+    id = post(port, "tocsin/acks", {"fingerprints": fingerprints, "createdBy": "ann"})["id"]
+    guarded = "tocsin/acks?ifUpdatedAt=" + get_json(port, "/api/v2/silence/" + id)["updatedAt"]
+    time.sleep(0.002)  # updatedAt has milliseconds
+    post(port, guarded, {"id": id, "createdBy": "bob"})
+    assert "has been changed" in post(port, guarded, {"id": id, "createdBy": "ann"}, 409)
+
+
 def test_planned_times_of_an_expired_silence_appear_only_on_request(port):
     start = int(time.time()) + 86400
     body = silence({"job": "a"}, starts=start, ends=start + 60) | {"annotations": {"z": "kept"}}
