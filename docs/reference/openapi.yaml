@@ -88,6 +88,7 @@ paths:
                     properties:
                       state: {type: string, enum: [none, waiting, scheduled, postponed, finished, stopped]}
                       receiver: {type: string}
+                      member: {type: string, description: The member on duty when a step to a rotation is due.}
                       step: {type: integer}
                       at: {$ref: "#/components/schemas/Time"}
                   nextNotificationAt:
@@ -263,6 +264,7 @@ paths:
       description: Give either fingerprints or id. Fingerprints that are not firing are ignored. DELETE /api/v2/silence/{id} removes the acknowledgement.
       parameters:
       - {name: requestId, in: query, description: A random text. Requests with the same one and the same fingerprints create one acknowledgement., schema: {type: string}}
+      - $ref: "#/components/parameters/ifUpdatedAt"
       requestBody:
         required: true
         content:
@@ -295,7 +297,7 @@ paths:
         "400": {$ref: "#/components/responses/Error"}
         "404": {$ref: "#/components/responses/Error"}
         "409":
-          description: None of the alerts is firing, or the acknowledgement has ended.
+          description: None of the alerts is firing, or the acknowledgement has ended or changed.
           content:
             application/json:
               schema: {type: string}
@@ -331,37 +333,49 @@ paths:
                     shifts:
                       type: array
                       description: The current shift and the following ones.
-                      items:
-                        type: object
-                        required: [member, startsAt, endsAt]
-                        properties:
-                          member: {type: string}
-                          startsAt: {$ref: "#/components/schemas/Time"}
-                          endsAt: {$ref: "#/components/schemas/Time"}
-                          override: {type: string, description: The ID of the override that applies.}
+                      items: {$ref: "#/components/schemas/Shift"}
                     overrides:
                       type: array
                       description: The first 200 that have not ended.
-                      items:
-                        type: object
-                        required: [id, member, startsAt, endsAt, createdBy, comment]
-                        properties:
-                          id: {type: string}
-                          member: {type: string}
-                          startsAt: {$ref: "#/components/schemas/Time"}
-                          endsAt: {$ref: "#/components/schemas/Time"}
-                          createdBy: {type: string}
-                          comment: {type: string}
-                          ignored: {type: boolean, description: Present if the receiver is no longer a member.}
-                          alsoOnDutyFor: {type: string, description: A rotation of the same escalation that has this member on duty meanwhile.}
+                      items: {$ref: "#/components/schemas/Override"}
         "400": {$ref: "#/components/responses/Error"}
         "404": {$ref: "#/components/responses/Error"}
+  /oncall/preview:
+    get:
+      summary: Show what a POST to /oncall/overrides with these fields would change.
+      parameters:
+      - {name: receiver, in: query, required: true, schema: {type: string}}
+      - {name: member, in: query, required: true, schema: {type: string}}
+      - {name: startsAt, in: query, schema: {type: string}}
+      - {name: endsAt, in: query, schema: {type: string}}
+      - {name: id, in: query, schema: {type: string}}
+      - {name: requestId, in: query, schema: {type: string}}
+      responses:
+        "200":
+          description: The result, in which the override has the ID `preview`.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [shifts, truncated, replaces, alreadyOnDuty]
+                properties:
+                  shifts: {type: array, items: {$ref: "#/components/schemas/Shift"}, description: Those in and beside the new and the old period.}
+                  truncated: {type: boolean, description: A period has more than 10 shifts.}
+                  replaces: {type: array, items: {$ref: "#/components/schemas/Override"}, description: The first 50 that would lose time.}
+                  alreadyOnDuty: {type: boolean, description: The member has the whole period anyway.}
+                  replaced: {type: string, enum: [partly, fully]}
+                  replacedBy: {type: array, items: {type: string}}
+                  alsoOnDutyFor: {type: string}
+        "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
   /oncall/overrides:
     post:
-      summary: Give a period of a rotation to one of its members.
+      summary: Give a period of a rotation to one of its members, or edit an override.
       description: A time is in RFC 3339 or Unix seconds, or has the form 2030-01-31 18:00 and is in the rotation's location.
       parameters:
-      - {name: requestId, in: query, description: A random text. Requests with the same one and the same body create one override., schema: {type: string}}
+      - {name: requestId, in: query, description: A random text. Requests with the same one and the same rotation leave one override., schema: {type: string}}
+      - $ref: "#/components/parameters/ifUpdatedAt"
       requestBody:
         required: true
         content:
@@ -370,6 +384,7 @@ paths:
               type: object
               required: [receiver, member]
               properties:
+                id: {type: string, description: "The override to edit. It keeps an omitted time or comment, and may get a new ID."}
                 receiver: {type: string, description: The receiver that has the rotation.}
                 member: {type: string}
                 startsAt: {type: string, description: "The default is now. An earlier time, up to three weeks before the current shift, means now."}
@@ -390,6 +405,7 @@ paths:
                   endsAt: {$ref: "#/components/schemas/Time"}
         "400": {$ref: "#/components/responses/Error"}
         "404": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
   /oncall/overrides/{id}:
     delete:
       summary: Take an override back.
@@ -599,11 +615,12 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [silences, total, counts]
+                required: [silences, total, counts, totals]
                 properties:
                   silences: {type: array, items: {type: object, additionalProperties: true}}
                   total: {type: integer, description: The number of silences before the limit is applied.}
                   counts: {$ref: "#/components/schemas/Counts", description: The silences that match `filter` by state.}
+                  totals: {$ref: "#/components/schemas/Counts", description: Those that also match `search` and `author`.}
         "400": {$ref: "#/components/responses/Error"}
 
   /alerts:
@@ -948,6 +965,7 @@ paths:
 
 components:
   parameters:
+    ifUpdatedAt: {name: ifUpdatedAt, in: query, description: The updatedAt that the client has read. The status is 409 if the record has changed since., schema: {$ref: "#/components/schemas/Time"}}
     silence: {name: silence, in: query, description: Propose silences for the selected alerts that are firing., schema: {type: boolean, default: false}}
     matcher: {name: matcher, in: query, description: The matchers of edited silences to count instead of the proposal., schema: {$ref: "#/components/schemas/Strings"}}
     size: {name: size, in: query, description: The number of matchers that each edited silence takes from that list., schema: {type: array, items: {type: integer}}}
@@ -1223,6 +1241,31 @@ components:
         repeatIntervalSeconds: {type: number}
         muteTimeIntervals: {type: array, items: {$ref: "#/components/schemas/RouteInterval"}}
         activeTimeIntervals: {type: array, items: {$ref: "#/components/schemas/RouteInterval"}}
+
+    Shift:
+      type: object
+      required: [member, startsAt, endsAt]
+      properties:
+        member: {type: string}
+        startsAt: {$ref: "#/components/schemas/Time"}
+        endsAt: {$ref: "#/components/schemas/Time"}
+        override: {type: string, description: The ID of the override that applies.}
+
+    Override:
+      type: object
+      required: [id, member, startsAt, endsAt, updatedAt, createdBy, comment]
+      properties:
+        id: {type: string}
+        member: {type: string}
+        startsAt: {$ref: "#/components/schemas/Time"}
+        endsAt: {$ref: "#/components/schemas/Time"}
+        updatedAt: {$ref: "#/components/schemas/Time"}
+        createdBy: {type: string}
+        comment: {type: string}
+        ignored: {type: boolean, description: Present if the receiver is no longer a member.}
+        replaced: {type: string, enum: [partly, fully], description: Present if later overrides apply in the rest of its period.}
+        replacedBy: {type: array, items: {type: string}, description: The first 16 of their IDs.}
+        alsoOnDutyFor: {type: string, description: A rotation of the same escalation that has this member on duty meanwhile.}
 
     DelayedReceiver:
       type: object

@@ -217,6 +217,18 @@ struct shift roster_shift_at(const struct roster *roster, wall_ms time)
     return shift;
 }
 
+wall_ms roster_next_override_change(const struct roster *roster, wall_ms time)
+{
+    wall_ms next = INT64_MAX;
+    for (size_t i = 0; i < roster->overrides_count; i++) {
+        const struct rotation_override *override = &roster->overrides[i];
+        if (override->ends_at > time && applies(roster, override))
+            next =
+                min_i64(next, override->starts_at > time ? override->starts_at : override->ends_at);
+    }
+    return next;
+}
+
 wall_ms roster_on_duty_since(const struct roster *roster, struct shift shift)
 {
     /* A rotation with one member has no break at all. */

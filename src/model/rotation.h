@@ -32,7 +32,8 @@ struct rotation_override {
     struct str id;
     struct str rotation; /* The name of the receiver that has the rotation. */
     struct str member;
-    wall_ms starts_at, ends_at, updated_at;
+    wall_ms starts_at, ends_at;
+    wall_ms updated_at; /* When it last claimed time, which is its rank among overlapping ones. */
 };
 
 /* A rotation with its overrides. Those for other rotations, and those for a receiver that is not a
@@ -54,6 +55,10 @@ struct shift {
 
 /* Returns the shift that contains a time. It points into the roster. */
 struct shift roster_shift_at(const struct roster *roster, wall_ms time);
+
+/* Returns the first time after `time` at which an override of the roster begins or ends, or
+ * INT64_MAX. Until then, the same override applies, or none. */
+wall_ms roster_next_override_change(const struct roster *roster, wall_ms time);
 
 /* Returns since when the member of a shift has been on duty without a break. It looks back over a
  * limited number of shifts. */

@@ -2,6 +2,9 @@
 #include "silence/override.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
+
+#define RANK_ANNOTATION STR("tocsin_ranked_at")
 
 enum { MARKER_TRUE, MARKER_FALSE, ROTATION, MEMBER, MATCHERS };
 
@@ -24,6 +27,23 @@ const struct matchers *override_encode(struct arena *arena, struct str rotation,
     struct matchers *set = ARENA_NEW(arena, struct matchers);
     *set = (struct matchers){ matchers, MATCHERS };
     return set;
+}
+
+struct labels override_encode_rank(struct arena *arena, wall_ms time)
+{
+    struct buf text = {};
+    rfc3339_write_ms(&text, wire_time_from_ms(time));
+    struct label *annotation = ARENA_NEW(arena, struct label);
+    *annotation = (struct label){ RANK_ANNOTATION, arena_str_take(arena, &text) };
+    return (struct labels){ annotation, 1 };
+}
+
+wall_ms override_decode_rank(struct labels annotations, struct wire_time updated_at)
+{
+    struct wire_time ranked_at;
+    if (!rfc3339_parse(labels_get(annotations, RANK_ANNOTATION), &ranked_at, /*offset_s=*/nullptr))
+        ranked_at = updated_at;
+    return min_i64(wire_time_to_ms(ranked_at), wire_time_to_ms(updated_at));
 }
 
 /* Returns the value of the matcher that fits an entry of the pattern, or an empty string. */
@@ -66,7 +86,7 @@ bool override_decode(const struct silence *silence, struct rotation_override *ov
     override->id = silence->id;
     override->starts_at = wire_time_to_ms(silence->starts_at);
     override->ends_at = wire_time_to_ms(silence->ends_at);
-    override->updated_at = wire_time_to_ms(silence->updated_at);
+    override->updated_at = override_decode_rank(silence->annotations, silence->updated_at);
     return true;
 }
 

@@ -7,6 +7,9 @@
  * The silence store therefore persists and replicates it, and expiring the silence takes it back.
  * The first two matchers contradict each other, so it mutes nothing, also in Alertmanager.
  *
+ * Where overrides overlap, the later update time wins. An edit that adds no time must not take a
+ * period back from a later override, so an annotation then keeps the earlier time.
+ *
  * Unless noted, the functions may be called on any thread. */
 #ifndef TOCSIN_SILENCE_OVERRIDE_H
 #define TOCSIN_SILENCE_OVERRIDE_H
@@ -19,6 +22,13 @@
 
 /* Returns the matchers for silence_spec.sets. They are in the arena and borrow both names. */
 const struct matchers *override_encode(struct arena *arena, struct str rotation, struct str member);
+
+/* Returns the annotations for silence_spec that rank an override as if it was stored at this time.
+ * They are in the arena. */
+struct labels override_encode_rank(struct arena *arena, wall_ms time);
+
+/* Returns rotation_override.updated_at for a record with these annotations and this update time. */
+wall_ms override_decode_rank(struct labels annotations, struct wire_time updated_at);
 
 /* Returns false unless the set is that of an override. Otherwise sets the two names of *override,
  * which point into the set, and zeroes the rest. */

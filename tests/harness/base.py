@@ -488,6 +488,11 @@ def post_silence(port, body):
     return json.loads(response)["silenceID"]
 
 
+def seconds(text):
+    """Reverses rfc3339()."""
+    return datetime.datetime.fromisoformat(text).timestamp()
+
+
 def rfc3339(t):
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(t)) + ".%03dZ" % int((t % 1) * 1000)
 

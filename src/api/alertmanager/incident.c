@@ -19,6 +19,7 @@
 #include "base/regex/regex.h"
 #include "model/severity.h"
 #include "silence/ack.h"
+#include "silence/override.h"
 
 #include <stdlib.h>
 
@@ -67,6 +68,7 @@ struct incident {
     uint64_t wanted_group; /* A value of 0 matches any group. */
     int64_t limit;
     struct ack_index *acks;
+    struct override_list overrides; /* Their strings are in the arena. */
     struct dispatch_forecast forecast;
     uint32_t *route_indexes; /* Space for the result of route_tree_match(). */
 
@@ -651,6 +653,15 @@ static void write_deliveries(const struct incident *incident, struct json_writer
     jw_array_end(w);
 }
 
+/* Returns the member that a step to a rotation will reach. */
+static struct str member_when_due(const struct incident *incident,
+                                  const struct api_alert_route *step)
+{
+    const struct roster roster = { step->route->receiver, step->route->rotation,
+                                   incident->overrides.v, incident->overrides.n };
+    return roster_shift_at(&roster, step->due).member;
+}
+
 /* Writes the earliest step that is still ahead for any member, or the reason why there is none. */
 static void write_escalation(const struct incident *incident, struct json_writer *w)
 {
@@ -672,6 +683,8 @@ static void write_escalation(const struct incident *incident, struct json_writer
     if (next) {
         jw_kv(w, STR("state"), STR("scheduled"));
         jw_kv(w, STR("receiver"), next->route->receiver);
+        if (next->route->rotation)
+            jw_kv(w, STR("member"), member_when_due(incident, next));
         jw_kv_u64(w, STR("step"), next->route->step);
         api_write_time(w, STR("at"), wire_time_from_ms(next->due));
     } else if (is_postponed) {
@@ -743,6 +756,17 @@ static void on_attempts(struct api_op *op)
     api_submit(op->user, API_DELIVERIES, on_history);
 }
 
+static struct override_list copy_overrides(struct arena *arena, const struct silence_view *view)
+{
+    const struct override_list list = override_list_of_view(arena, view);
+    for (size_t i = 0; i < list.n; i++) {
+        list.v[i].id = arena_str(arena, list.v[i].id);
+        list.v[i].rotation = arena_str(arena, list.v[i].rotation);
+        list.v[i].member = arena_str(arena, list.v[i].member);
+    }
+    return list;
+}
+
 static void on_silences(struct api_op *op)
 {
     struct incident *incident = op->state;
@@ -751,6 +775,7 @@ static void on_silences(struct api_op *op)
         return;
     incident->acks = ack_index_new(op->silences, listing->now);
     api_hold(listing->call, ack_index_bytes(incident->acks));
+    incident->overrides = copy_overrides(listing->arena, op->silences);
     silence_view_release(op->silences);
 
     incident->route_indexes = arena_alloc_array(

@@ -42,6 +42,18 @@ struct str oncall_local_time(const struct api_call *call, const struct rotation 
     return arena_str_take(call->req->arena, &text);
 }
 
+void oncall_write_shift(const struct api_call *call, struct json_writer *writer,
+                        const struct rotation *rotation, struct shift shift)
+{
+    jw_object(writer);
+    jw_kv(writer, STR("member"), shift.member);
+    jw_kv(writer, STR("startsAt"), oncall_local_time(call, rotation, shift.from));
+    jw_kv(writer, STR("endsAt"), oncall_local_time(call, rotation, shift.until));
+    if (shift.override)
+        jw_kv(writer, STR("override"), shift.override->id);
+    jw_object_end(writer);
+}
+
 static void write_shifts(const struct api_call *call, struct json_writer *writer,
                          const struct roster *roster, wall_ms time)
 {
@@ -51,14 +63,7 @@ static void write_shifts(const struct api_call *call, struct json_writer *writer
 
     jw_key_array(writer, STR("shifts"));
     for (size_t i = 0; i < max_size(SHIFTS_MIN, rotation->members.n + 1); i++) {
-        jw_object(writer);
-        jw_kv(writer, STR("member"), shift.member);
-        jw_kv(writer, STR("startsAt"), oncall_local_time(call, rotation, shift.from));
-        jw_kv(writer, STR("endsAt"), oncall_local_time(call, rotation, shift.until));
-        if (shift.override)
-            jw_kv(writer, STR("override"), shift.override->id);
-        jw_object_end(writer);
-
+        oncall_write_shift(call, writer, rotation, shift);
         if (next.member.n == 0 && !str_eq(shift.member, on_duty))
             next = shift;
         shift = roster_shift_at(roster, shift.until);
@@ -78,6 +83,26 @@ static int by_start(const void *a, const void *b)
     if (x->starts_at != y->starts_at)
         return x->starts_at < y->starts_at ? -1 : 1;
     return str_cmp(x->id, y->id);
+}
+
+struct oncall_overrides oncall_overrides_open(const struct api_call *call,
+                                              struct silence_view *view)
+{
+    struct oncall_overrides overrides = { .view = view,
+                                          .list = override_list_of_view(call->req->arena, view) };
+    mem_sort(overrides.list.v, overrides.list.n, sizeof *overrides.list.v, by_start);
+
+    const struct silence *silence;
+    for (size_t cursor = 0; (silence = silence_view_next(view, &cursor)) != nullptr;)
+        if (override_decode(silence, &(struct rotation_override){}))
+            map_put(&overrides.silences, silence->id, discard_const(silence));
+    return overrides;
+}
+
+void oncall_overrides_close(struct oncall_overrides *overrides)
+{
+    map_deinit(&overrides->silences);
+    silence_view_release(overrides->view);
 }
 
 /* Returns true if the override puts its member on duty, at or after `time`, while that member is on
@@ -115,6 +140,57 @@ static void write_double_duty(const struct api_call *call, struct json_writer *w
     }
 }
 
+/* Writes which later overrides apply in the rest of an override's period. */
+static void write_replacement(const struct api_call *call, struct json_writer *writer,
+                              const struct roster *roster, const struct rotation_override *override,
+                              wall_ms time)
+{
+    constexpr size_t IDS_MAX = 16;
+    struct str ids[IDS_MAX];
+    size_t count = 0;
+    bool applies = false;
+    for (time = max_i64(time, override->starts_at);
+         time < override->ends_at && !api_cancelled(call);) {
+        const struct shift shift = roster_shift_at(roster, time);
+        if (shift.override == override)
+            applies = true;
+        else if (count < IDS_MAX && !str_among(ids, count, shift.override->id))
+            ids[count++] = shift.override->id;
+        time = shift.until;
+    }
+
+    if (count > 0) {
+        jw_kv(writer, STR("replaced"), applies ? STR("partly") : STR("fully"));
+        jw_kv_strs(writer, STR("replacedBy"), ids, count);
+    }
+}
+
+void oncall_write_effect(const struct api_call *call, struct json_writer *writer,
+                         const struct roster *roster, const struct rotation_override *override,
+                         struct str_list linked, wall_ms time)
+{
+    if (rotation_has_member(roster->rotation, override->member))
+        write_replacement(call, writer, roster, override, time);
+    else
+        jw_kv_bool(writer, STR("ignored"), true);
+    write_double_duty(call, writer, roster, override, linked, time);
+}
+
+void oncall_write_record(const struct api_call *call, struct json_writer *writer,
+                         const struct rotation *rotation, const struct silence *silence)
+{
+    struct rotation_override override;
+    const bool is_override = override_decode(silence, &override);
+    ASSERT(is_override);
+    jw_kv(writer, STR("id"), override.id);
+    jw_kv(writer, STR("member"), override.member);
+    jw_kv(writer, STR("startsAt"), oncall_local_time(call, rotation, override.starts_at));
+    jw_kv(writer, STR("endsAt"), oncall_local_time(call, rotation, override.ends_at));
+    api_write_time(writer, STR("updatedAt"), silence->updated_at);
+    jw_kv(writer, STR("createdBy"), silence->created_by);
+    jw_kv(writer, STR("comment"), silence->comment);
+}
+
 /* `silences` maps the ID of each override to its silence. */
 static void write_overrides(const struct api_call *call, struct json_writer *writer,
                             const struct roster *roster, const struct map *silences, wall_ms time)
@@ -128,20 +204,11 @@ static void write_overrides(const struct api_call *call, struct json_writer *wri
             override->ends_at <= max_i64(time, override->starts_at))
             continue;
 
-        const struct silence *silence = map_get(silences, override->id);
-        jw_object(writer);
-        jw_kv(writer, STR("id"), override->id);
-        jw_kv(writer, STR("member"), override->member);
-        jw_kv(writer, STR("startsAt"),
-              oncall_local_time(call, roster->rotation, override->starts_at));
-        jw_kv(writer, STR("endsAt"), oncall_local_time(call, roster->rotation, override->ends_at));
-        jw_kv(writer, STR("createdBy"), silence->created_by);
-        jw_kv(writer, STR("comment"), silence->comment);
-        if (!rotation_has_member(roster->rotation, override->member))
-            jw_kv_bool(writer, STR("ignored"), true);
         if (count == 0)
             linked = config_linked_rotations(call->req->arena, call->config, roster->name);
-        write_double_duty(call, writer, roster, override, linked, time);
+        jw_object(writer);
+        oncall_write_record(call, writer, roster->rotation, map_get(silences, override->id));
+        oncall_write_effect(call, writer, roster, override, linked, time);
         jw_object_end(writer);
         count++;
     }
@@ -180,18 +247,11 @@ static void on_silences(struct api_op *op)
     if (!api_op_ok(op, 500, /*end=*/NULL))
         return;
 
-    const struct override_list overrides = override_list_of_view(call->req->arena, op->silences);
-    mem_sort(overrides.v, overrides.n, sizeof *overrides.v, by_start);
-
-    struct map silences = { 0 };
-    const struct silence *silence;
-    for (size_t cursor = 0; (silence = silence_view_next(op->silences, &cursor)) != NULL;)
-        if (override_decode(silence, &(struct rotation_override){ 0 }))
-            map_put(&silences, silence->id, discard_const(silence));
-
-    const struct oncall_calendar calendar = {
-        .out = &call->res->body, .member = query->member, .silences = &silences, .now = op->now
-    };
+    struct oncall_overrides overrides = oncall_overrides_open(call, op->silences);
+    const struct oncall_calendar calendar = { .out = &call->res->body,
+                                              .member = query->member,
+                                              .silences = &overrides.silences,
+                                              .now = op->now };
     struct json_writer writer;
     api_body_begin(call, &writer);
     if (query->is_calendar)
@@ -204,14 +264,13 @@ static void on_silences(struct api_op *op)
         const wall_ms time =
             selected->time == INT64_MIN ? wire_time_to_ms(op->now) : selected->time;
         const struct roster roster = { selected->receiver->name, selected->receiver->rotation,
-                                       overrides.v, overrides.n };
+                                       overrides.list.v, overrides.list.n };
         if (query->is_calendar)
             oncall_calendar_add(&calendar, &roster, time);
         else
-            write_rotation(call, &writer, &roster, &silences, time);
+            write_rotation(call, &writer, &roster, &overrides.silences, time);
     }
-    map_deinit(&silences);
-    silence_view_release(op->silences);
+    oncall_overrides_close(&overrides);
 
     if (query->is_calendar) {
         oncall_calendar_end(&calendar);

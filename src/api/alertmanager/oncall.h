@@ -8,9 +8,11 @@
 
 /* A member that is absent is empty. The times are texts, because they depend on the rotation. */
 struct override_request {
+    struct str id; /* The override to change. */
     struct str receiver, member;
     struct str starts_at, ends_at;
     struct str created_by, comment;
+    bool has_comment;
 };
 
 /* Parses a JSON object. The result borrows from body and arena. On failure, err names the invalid

@@ -209,6 +209,7 @@ static const struct api_route routes[] = {
     { { "GET", "/tocsin/alerts" }, api_get_group_alerts, ACCESS_READ, CLASS_READ, 0 },
     { { "POST", "/tocsin/acks" }, api_post_acks, ACCESS_SILENCE, CLASS_CRITICAL, 0 },
     { { "GET", "/tocsin/oncall" }, api_get_oncall, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/oncall/preview" }, api_get_override_preview, ACCESS_READ, CLASS_READ, 0 },
     { { "POST", "/tocsin/oncall/overrides" },
       api_post_override,
       ACCESS_SILENCE,

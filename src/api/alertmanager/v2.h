@@ -32,6 +32,7 @@ void api_delete_silence(struct api_call *call);
 void api_respond_no_silence(struct api_call *call);
 void api_post_acks(struct api_call *call);
 void api_get_oncall(struct api_call *call);
+void api_get_override_preview(struct api_call *call);
 void api_post_override(struct api_call *call);
 void api_delete_override(struct api_call *call);
 void api_get_page_receivers(struct api_call *call);

@@ -259,5 +259,7 @@ def test_responses_match_the_openapi_schemas():
             continue
         parameters = [resolve(spec, p) for p in operations["get"].get("parameters", [])]
         query = {p["name"]: examples[p["name"]] for p in parameters if p["name"] in examples}
+        if path == "/oncall/preview":
+            query = override
         assert request("get", path, urllib.parse.urlencode(query)), path
         request("get", path, status=400 if any(p.get("required") for p in parameters) else 200)

@@ -53,7 +53,8 @@ static bool get_overrides(struct ctl *ctl, struct override_list *list)
         override->id = records[i].id;
         override->starts_at = wire_time_to_ms(records[i].starts_at.t);
         override->ends_at = wire_time_to_ms(records[i].ends_at.t);
-        override->updated_at = wire_time_to_ms(records[i].updated_at.t);
+        override->updated_at =
+            override_decode_rank(records[i].annotations, records[i].updated_at.t);
         list->n++;
     }
     return true;

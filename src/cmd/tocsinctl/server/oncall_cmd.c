@@ -64,6 +64,33 @@ static void warn_of_double_duty(struct ctl *ctl, const json_t *rotations, struct
     }
 }
 
+static bool is_replaced_by(const json_t *override, struct str id)
+{
+    const json_t *ids = js_at(override, "replacedBy");
+    for (size_t i = 0; i < json_array_size(ids); i++)
+        if (str_eq(js_text(json_array_get(ids, i)), id))
+            return true;
+    return false;
+}
+
+/* Warns about each override that loses time to the one with this ID. */
+static void warn_of_replacements(struct ctl *ctl, const json_t *rotations, struct str id)
+{
+    for (size_t i = 0; i < json_array_size(rotations); i++) {
+        const json_t *overrides = js_at(json_array_get(rotations, i), "overrides");
+        for (size_t k = 0; k < json_array_size(overrides); k++) {
+            const json_t *other = json_array_get(overrides, k);
+            if (!is_replaced_by(other, id))
+                continue;
+            const struct str from = local_time(ctl, other, "startsAt");
+            ctl_warn(ctl, arena_printf(ctl->arena,
+                                       "the override for %.*s from %.*s is now %.*s replaced",
+                                       STR_ARG(js_str(other, "member")), STR_ARG(from),
+                                       STR_ARG(js_str(other, "replaced"))));
+        }
+    }
+}
+
 /* ---- oncall show ---- */
 
 struct show_flags {
@@ -80,6 +107,16 @@ static void begin_table(struct ctl *ctl, struct ctl_table *table, const char *co
     ctl_table_init(table, ctl->arena, count);
     for (size_t i = 0; i < count; i++)
         ctl_table_cell(table, str_c(headings[i]));
+}
+
+/* Returns the member of an override, and whether the override does not apply. */
+static struct str describe_member(struct ctl *ctl, const json_t *override)
+{
+    const struct str member = js_str(override, "member"), replaced = js_str(override, "replaced");
+    if (replaced.n)
+        return arena_printf(ctl->arena, "%.*s (%.*s replaced)", STR_ARG(member), STR_ARG(replaced));
+    return arena_printf(ctl->arena, "%.*s%s", STR_ARG(member),
+                        js_at(override, "ignored") ? " (not a member)" : "");
 }
 
 static void print_rotations(struct ctl *ctl, const json_t *rotations)
@@ -103,12 +140,9 @@ static void print_rotations(struct ctl *ctl, const json_t *rotations)
         const json_t *list = js_at(rotation, "overrides");
         for (size_t k = 0; k < json_array_size(list); k++) {
             const json_t *override = json_array_get(list, k);
-            const struct str member = js_str(override, "member");
             ctl_table_cell(&overrides, js_str(override, "id"));
             ctl_table_cell(&overrides, js_str(rotation, "receiver"));
-            ctl_table_cell(&overrides,
-                           arena_printf(ctl->arena, "%.*s%s", STR_ARG(member),
-                                        js_at(override, "ignored") ? " (not a member)" : ""));
+            ctl_table_cell(&overrides, describe_member(ctl, override));
             ctl_table_cell(&overrides, local_time(ctl, override, "startsAt"));
             ctl_table_cell(&overrides, local_time(ctl, override, "endsAt"));
             ctl_table_cell(&overrides, ctl_one_line(ctl->arena, js_str(override, "createdBy")));
@@ -297,6 +331,7 @@ static int run_override(struct ctl *ctl)
     /* The override is stored, so a failure of this request is not an error. */
     json_t *rotations = get_rotations(ctl, /*time=*/STR_EMPTY, &response);
     ctl->err = (struct err){ 0 };
+    warn_of_replacements(ctl, rotations, js_str(override, "id"));
     warn_of_double_duty(ctl, rotations, js_str(override, "id"));
     json_decref(rotations);
     json_decref(override);
