@@ -113,7 +113,8 @@ class SharedServer(Server):
 
     def __init__(self, *arguments, **options):
         super().__init__(*arguments, **options)
-        if b'id="app"' not in call(self.port, "GET", "/").body:
+        page = call(self.port, "GET", "/")
+        if page.status != 401 and b'id="app"' not in page.body:
             skip_missing("esbuild, which builds the web UI")
 
 
@@ -372,6 +373,18 @@ class Browser:
         text = prompt.text
         (prompt.accept if accept else prompt.dismiss)()
         return text
+
+    def lose_next_response(self):
+        """The next request that changes something reaches the server, but gets no response."""
+        self.driver.execute_script(
+            """const real = fetch;
+            window.fetch = async (url, options) => {
+                const response = await real(url, options);
+                if (!options.method) return response;
+                window.fetch = real;
+                throw new TypeError("connection lost");
+            };"""
+        )
 
     def refresh(self):
         """Triggers a refresh, as when the tab becomes visible again."""

@@ -6,14 +6,16 @@
  * Dialog, so it is in view even if the button has scrolled away or a refresh has removed it. */
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { hasStatus } from "./api";
+import type { Conflict } from "./conflict";
+import { type FieldLabels, withFieldLabel } from "./field_names";
 import { useLatest } from "./latest";
 import { ErrorMessage } from "./parts";
 
 const SUCCESS_SHOWN_MS = 6000;
 
 /* The result of the last action. A failure stays until the user dismisses it, acts again, or leaves
- * its page or dialog. */
-let result: { text: string; isFailure?: true } | undefined;
+ * its page or dialog. An error may have a `link` to its cause. */
+let result: { text: string; isFailure?: true; link?: string } | undefined;
 let resultTimer = 0;
 
 /* The functions that redraw each mounted ActionResult. The last one shows the result. */
@@ -44,7 +46,13 @@ export function ActionResult({ page }: { page?: string }) {
     <div class="action-result" aria-live="polite">
       {shown?.isFailure && (
         <p class="failure">
-          <ErrorMessage text={shown.text} />
+          {shown.link ? (
+            <span class="trouble" role="alert">
+              {shown.text} <a href={shown.link}>Show it</a>
+            </span>
+          ) : (
+            <ErrorMessage text={shown.text} />
+          )}
           <button type="button" aria-label="Dismiss" onClick={() => showResult()}>
             ✕
           </button>
@@ -77,29 +85,32 @@ type Work = (requestId: string) => Promise<string>;
 export interface Action {
   run: (work: Work) => void; // does nothing while other work is in progress
   enqueue: (work: Work) => void; // for a button of which every click counts, such as +1h
+  requestId: () => string; // the one that the next work gets
 }
 
 /* crypto.randomUUID() requires HTTPS. */
 const newRequestId = () => crypto.getRandomValues(new Uint32Array(4)).join("-");
 
 /* Calls `done` when no work is left, also after a failure, which discards the work that waits. A
- * dialog passes none, and closes itself at the end of its work. */
-export function useAction(done?: () => void): Action {
+ * dialog passes none, and closes itself at the end of its work. Errors name fields by their `labels`. */
+export function useAction(done?: () => void, labels?: FieldLabels): Action {
   const queue = useRef<Work[]>([]).current;
-  const requestId = useRef("");
+  const pendingId = useRef("");
+  const requestId = () => (pendingId.current ||= newRequestId());
   const finish = useLatest(() => done?.());
 
   const drain = async () => {
     showResult();
     try {
       for (; queue.length > 0; queue.shift()) {
-        const text = await queue[0]((requestId.current ||= newRequestId()));
-        requestId.current = "";
+        const text = await queue[0](requestId());
+        pendingId.current = "";
         if (text) showResult({ text });
       }
     } catch (e) {
-      if (hasStatus(e, 409)) requestId.current = "";
-      showResult({ text: (e as Error).message, isFailure: true });
+      const { message, link, keepsRequestId } = e as Error & Partial<Conflict>;
+      if (hasStatus(e, 409) && !keepsRequestId) pendingId.current = "";
+      showResult({ text: withFieldLabel(message, labels), isFailure: true, link });
       queue.length = 0;
     }
     finish();
@@ -111,5 +122,5 @@ export function useAction(done?: () => void): Action {
     hasActed = true;
     if (queue.length === 0) enqueue(work);
   };
-  return { run, enqueue };
+  return { run, enqueue, requestId };
 }

@@ -21,8 +21,21 @@ export function Dialog(props: {
     const abort = new AbortController();
     const options = { signal: abort.signal };
     element.showModal();
-    element.addEventListener("cancel", (e) => mayDiscard() || e.preventDefault(), options);
-    element.addEventListener("close", close, options);
+
+    // A browser lets a page prevent only the first of several requests to close a dialog.
+    let reopens = false;
+    const onCancel = (e: Event) => {
+      if (mayDiscard()) return;
+      e.preventDefault();
+      reopens = !e.cancelable;
+    };
+    const onClose = () => {
+      if (reopens) element.showModal();
+      else close();
+      reopens = false;
+    };
+    element.addEventListener("cancel", onCancel, options);
+    element.addEventListener("close", onClose, options);
     addEventListener("place", () => element.close(), options);
     return () => abort.abort();
   }, [close]);

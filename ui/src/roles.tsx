@@ -22,14 +22,17 @@ export const possibleScope = (scopes: Labels[], common: Labels) =>
 export const formatScopes = (scopes: Labels[]) =>
   scopes.map((scope) => formatFilter(fromLabels(scope))).join(" or ");
 
-/* Says why a page lacks some or all of the controls for silences and acknowledgements. */
-export function RoleNotice({ session }: { session: Session }) {
+/* Says why a page lacks some or all of the controls for silences and acknowledgements, or for
+ * rotations. */
+export function RoleNotice({ session, onCall }: { session: Session; onCall?: true }) {
+  const scopes = formatScopes(session.scopes ?? []);
   let text = "";
-  if (session.shadow) text = "A shadow only follows silences. Change them in production.";
+  if (session.shadow)
+    text = `A shadow only follows ${onCall ? "overrides" : "silences"}. Change them in production.`;
   else if (!session.roles.includes("silence"))
-    text = "You need the silence role to acknowledge or silence alerts.";
+    text = `You need the silence role to ${onCall ? "swap shifts or page a colleague" : "acknowledge or silence alerts"}.`;
   else if (session.scopes)
-    text = `You can acknowledge and silence only alerts with ${formatScopes(session.scopes)}.`;
+    text = `You can ${onCall ? "change only rotations" : "acknowledge and silence only alerts"} with ${scopes}.`;
   return text ? <p class="pager">{text}</p> : null;
 }
 

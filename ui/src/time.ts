@@ -83,6 +83,14 @@ export function formatRelative(at: string | number): string {
   if (ms > 1000) return `in ${formatDuration(ms)}`;
   return ms > -1000 ? "now" : `${formatDuration(-ms)} ago`;
 }
+const UNIT_WORDS = /(sec(?:ond)?|min(?:ute)?|hr|hour|day|week|year)s?/gi;
+
+/* Turns what people type, such as "1 hour 30 min", into the syntax of parseDuration(). */
+export const toDurationSyntax = (text: string) =>
+  text
+    .replace(UNIT_WORDS, (word) => word[0].toLowerCase())
+    .replace(/(?<![\d.])\s+|\s+(?![\d.\s])/g, "");
+
 /* Parses a duration such as 1h30m into milliseconds. Returns null if it is invalid. */
 export function parseDuration(text: string): number | null {
   const termPattern = /(\d+(?:\.\d+)?)(ms|[smhdwy])/g;

@@ -149,8 +149,42 @@ export interface Silence {
   createdBy: string;
   comment: string;
   annotations?: Labels;
+  replacedBy?: string; // the ID of the silence that has taken its place
   planned?: string; // START/END, if it was expired while pending or recurring
   status: { state: "active" | "pending" | "expired"; error?: string };
+}
+
+/* The times have the offset of the rotation's location. */
+export interface Period {
+  member: string;
+  startsAt: string;
+  endsAt: string;
+}
+export interface Shift extends Period {
+  override?: string; // its ID
+}
+export interface OverrideEffect {
+  ignored?: true; // the receiver is no longer a member
+  replaced?: "partly" | "fully"; // in the rest of its period
+  replacedBy?: string[]; // the IDs of the later overrides
+  alsoOnDutyFor?: string; // a rotation that backs this one up, or that this one backs up
+}
+export interface Override extends Period, OverrideEffect {
+  id: string;
+  updatedAt: string;
+  createdBy: string;
+  comment: string;
+}
+export interface Rotation {
+  receiver: string;
+  location: string;
+  members: string[];
+  inScope: boolean;
+  onDuty: string;
+  next?: string;
+  handOverAt?: string;
+  shifts: Shift[];
+  overrides: Override[];
 }
 
 export interface Replica {

@@ -326,7 +326,7 @@ def test_two_browsers_agree_with_the_api_after_random_actions(port, browser, see
         button = user.driver.execute_script(PRESS_ANY, rng.random())
         if button in ("Ack", "Extend", "Silence"):
             user.find("dialog :is(button.primary:enabled, .empty), dialog h2", "")
-            is_empty = lambda: "left to acknowledge" in user.text() or "have ended" in user.text()
+            is_empty = lambda: "is left to" in user.text()
             wait_for("the form", lambda: user.texts(SUBMIT) or is_empty())
             if user.texts(SUBMIT):
                 user.press(SUBMIT, "")

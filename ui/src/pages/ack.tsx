@@ -5,11 +5,11 @@
 import type { ComponentProps } from "preact";
 import { useState } from "preact/hooks";
 import { useAction } from "../action";
-import { ApiError, get, send, useLive } from "../api";
+import { get, send, useLive } from "../api";
 import { authorOf, loadAuthor } from "../author";
-import { LazyPage, Loaded, Time, alertsCount } from "../parts";
+import { LazyPage, Loaded, alertsCount } from "../parts";
 import { IfMaySilence, isInScope, useScopes } from "../roles";
-import { HOUR_MS, formatExactDuration, formatIso, formatTime, now, parseDuration } from "../time";
+import { HOUR_MS, formatExactDuration, formatTime, parseDuration, toDurationSyntax } from "../time";
 import type { Acks, Alert, Session, Silence } from "../types";
 
 /* The server accepts at most this many alerts in one acknowledgement. */
@@ -21,7 +21,7 @@ export type LoadAlerts = (signal: AbortSignal) => Promise<{ alerts: Alert[]; tot
 /* The server stores an acknowledgement as a silence with this annotation. */
 export const isAck = (silence: Silence) => !!silence.annotations?.ack_alerts;
 
-const DURATIONS_MS = [0.25, 1, 4, 12, 24].map((hours) => hours * HOUR_MS);
+const DURATIONS_MS = [0.25, 0.5, 1, 4, 12, 24].map((hours) => hours * HOUR_MS);
 
 export const defaultAckDuration = (session: Session) =>
   Math.min(4 * HOUR_MS, session.ackMaxAgeMs ?? Infinity);
@@ -31,21 +31,19 @@ export const ackDurations = (session: Session) => [
   ...new Set(DURATIONS_MS.map((ms) => Math.min(ms, session.ackMaxAgeMs ?? Infinity))),
 ];
 
+/* Returns milliseconds, or 0 if the text is invalid. */
+export const parseAckDuration = (text: string) => parseDuration(toDurationSyntax(text)) ?? 0;
+
 /* Returns why the text is not the duration of an acknowledgement, or "". */
 export function ackDurationProblem(text: string, session: Session): string {
-  const ms = parseDuration(text) ?? 0;
+  const ms = parseAckDuration(text);
   if (ms < 1) return "Enter a duration such as 45m or 2h30m.";
   const maxMs = session.ackMaxAgeMs ?? Infinity;
   return ms > maxMs ? `An acknowledgement lasts at most ${formatExactDuration(maxMs)}.` : "";
 }
 
-/* An error of the API starts with the name of a field that the user has never seen. */
-const postAck = (query: string, body: object) =>
-  send<{ alerts: number; expiresAt: string }>("POST", "api/v2/tocsin/acks" + query, body).catch(
-    (e: ApiError) => {
-      throw new ApiError(e.status, e.message.replace(/^(id|fingerprints): /, "Not saved: "));
-    },
-  );
+export const postAck = (query: string, body: object) =>
+  send<{ alerts: number; expiresAt: string }>("POST", "api/v2/tocsin/acks" + query, body);
 
 export async function createAck(fingerprints: string[], fields: AckFields, requestId: string) {
   const ack = await postAck("?requestId=" + requestId, { fingerprints, ...fields });
@@ -76,14 +74,17 @@ export async function removeAcks(ids: string[], session: Session, othersCount = 
   return `You have removed the ${noun}.`;
 }
 
+/* `path` is the request below api/v2/tocsin/ that selects the alerts, if `load` may find none. */
 export function AckButton({
   title = "Ack",
   load,
+  path,
   session,
   done,
 }: {
   title?: string;
   load: LoadAlerts;
+  path?: string;
   session: Session;
   done: () => void;
 }) {
@@ -98,10 +99,27 @@ export function AckButton({
       >
         {title}
       </button>
-      {open && <AckDialog load={load} session={session} close={() => setOpen(false)} done={done} />}
+      {open && (
+        <AckDialog
+          load={load}
+          path={path}
+          session={session}
+          close={() => setOpen(false)}
+          done={done}
+        />
+      )}
     </IfMaySilence>
   );
 }
+
+/* Says why an acknowledgement has no buttons. */
+export const OutsideScope = () => (
+  <IfMaySilence>
+    <div class="dim">
+      You cannot change this acknowledgement: it covers alerts outside your scope.
+    </div>
+  </IfMaySilence>
+);
 
 /* Extends or removes the acknowledgements named in `counts`, which holds how many of the displayed
  * alerts each one covers. If some are the user's own, the controls apply only to those. */
@@ -180,11 +198,13 @@ const AckFieldsDialog = (props: ComponentProps<typeof import("./ack_dialog").def
 
 function AckDialog({
   load,
+  path,
   session,
   close,
   done,
 }: {
   load: LoadAlerts;
+  path: string | undefined;
   session: Session;
   close: () => void;
   done: () => void;
@@ -210,7 +230,15 @@ function AckDialog({
       <Loaded live={selection}>
         {({ alerts, total }) =>
           alerts.length === 0 ? (
-            <h2>Nothing {session.scopes && "in your scope "}is left to acknowledge</h2>
+            <>
+              <h2>Nothing {session.scopes && "in your scope "}is left to acknowledge</h2>
+              {path && (
+                <LazyPage
+                  load={async () => ({ default: (await import("./silence")).Handled })}
+                  path={path}
+                />
+              )}
+            </>
           ) : (
             <>
               <h2>
@@ -240,34 +268,18 @@ function AckDialog({
   );
 }
 
-/* Gives acknowledgements a new end. The user becomes their author. The duration that is proposed is
- * the shortest from the default upwards that ends later than they do. */
+export type ShownAck = Acks[string] & { id: string };
+
 export function ExtendButton({
   acks,
   session,
   done,
 }: {
-  acks: { id: string; expiresAt: string; comment: string; alerts: number }[];
+  acks: ShownAck[];
   session: Session;
   done: () => void;
 }) {
   const [open, setOpen] = useState(false);
-  const ends = acks.map((ack) => Date.parse(ack.expiresAt));
-  const choices = ackDurations(session).filter((ms) => ms >= defaultAckDuration(session));
-  const durationMs = choices.find((ms) => now() + ms > Math.max(...ends)) ?? choices.at(-1)!;
-  const submit = async (fields: AckFields) => {
-    // The dialog has pointed out a shortening only for the ends that it shows.
-    const end = now() + parseDuration(fields.duration)!;
-    const longer = (await currentAcks(acks.map(({ id }) => id))).filter(
-      ({ endsAt }) => Date.parse(endsAt) > Math.max(end + 60_000, ...ends),
-    );
-    const question = (ack: Silence) =>
-      `${authorOf(ack)} has meanwhile extended it until ${formatTime(ack.endsAt)}. Shorten it?`;
-    if (longer.length > 0 && !confirm(question(longer[0]))) return "";
-
-    const [saved] = await Promise.all(acks.map(({ id }) => postAck("", { id, ...fields })));
-    return `The acknowledgement now ends at ${formatTime(saved.expiresAt)}.`;
-  };
 
   // A reload may remove this button and its dialog, so it waits until the dialog closes.
   const close = () => {
@@ -278,21 +290,13 @@ export function ExtendButton({
     <>
       <button onClick={() => setOpen(true)}>Extend</button>
       {open && (
-        <AckFieldsDialog
-          title="Extend the acknowledgement"
-          verb="Extend"
-          currentEnd={Math.max(...ends)}
-          initial={{ durationMs, comment: acks.length === 1 ? acks[0].comment : "" }}
+        <LazyPage
+          quiet
+          load={async () => ({ default: (await import("./ack_dialog")).ExtendDialog })}
+          shown={acks}
           session={session}
-          submit={submit}
           close={close}
-        >
-          <h2>Extend the acknowledgement</h2>
-          <p class="dim">
-            It covers {alertsCount(acks.reduce((sum, ack) => sum + ack.alerts, 0))} and ends at{" "}
-            <Time at={formatIso(Math.min(...ends))} />. You become the responder.
-          </p>
-        </AckFieldsDialog>
+        />
       )}
     </>
   );

@@ -6,7 +6,7 @@ import { alertText } from "../naming";
 import { LinkedText, Time, alertsCount } from "../parts";
 import { IfMaySilence } from "../roles";
 import type { Session, Silence } from "../types";
-import { ExtendButton, removeAcks } from "./ack";
+import { ExtendButton, OutsideScope, removeAcks } from "./ack";
 import type { Incident } from "./incident";
 
 const ALERTS_SHOWN = 50;
@@ -58,6 +58,16 @@ export default function AckDetails({
         ))}
         {fingerprints.length > shown.length && `and ${fingerprints.length - shown.length} more`}
       </p>
+      {!expired &&
+        !isPermitted &&
+        incident &&
+        (incident.acks[silence.id] ? (
+          <OutsideScope />
+        ) : (
+          <div class="dim">
+            You cannot change this acknowledgement: no alert in your scope is firing.
+          </div>
+        ))}
       {!expired && isPermitted && (
         <IfMaySilence>
           <ExtendButton

@@ -44,6 +44,7 @@ import type {
 import { destinationName } from "../words";
 import { FilterBox } from "./filter_box";
 import { GroupRow } from "./group";
+import { OnDuty } from "./on_duty";
 
 const STATES: [state: keyof States, label: string][] = [
   ["active", "firing"],
@@ -317,6 +318,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
           />
         </div>
       )}
+      <OnDuty />
       {(isNarrowed || receiver) && hasSeveralGroups && !filter.rest && (
         <LazyPage
           quiet

@@ -47,7 +47,13 @@ export function BulkActions({
       <div class="bulk">
         <span>{alertsCount(all.count)} selected</span>
         {all.states.acknowledged < all.count && (
-          <AckButton title="Ack all" load={loadUnacknowledged} session={session} done={reload} />
+          <AckButton
+            title="Ack all"
+            load={loadUnacknowledged}
+            path={path}
+            session={session}
+            done={reload}
+          />
         )}
         <button onClick={() => silence({ path, typed: typed && [...typed, ...missing] })}>
           Silence all

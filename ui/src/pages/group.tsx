@@ -37,7 +37,7 @@ import type {
   SilenceTarget,
 } from "../types";
 import { shorten } from "../words";
-import { ACK_ALERTS_MAX, AckActions, AckButton } from "./ack";
+import { ACK_ALERTS_MAX, AckActions, AckButton, OutsideScope } from "./ack";
 import { Deliveries, Escalations } from "./deliveries";
 
 const NAMES_PAGE = 20;
@@ -258,7 +258,12 @@ export function GroupRow({
           {acknowledged === group.count ? (
             <AckActions counts={ackCounts} acks={acks} session={session} done={reload} />
           ) : (
-            <AckButton load={loadUnacknowledged} session={session} done={reload} />
+            <AckButton
+              load={loadUnacknowledged}
+              path={alertsPath(props)}
+              session={session}
+              done={reload}
+            />
           )}
           <button data-key="s" onClick={() => silence({ path: alertsPath(props) })}>
             Silence
@@ -291,6 +296,7 @@ export function GroupRow({
               : <LinkedText text={shorten(comments)} />
             </>
           )}
+          {Object.keys(ackCounts).every((id) => acks[id].outsideScope) && <OutsideScope />}
         </div>
       )}
       <div class="results">

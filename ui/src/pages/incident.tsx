@@ -19,7 +19,7 @@ import { splitInterval } from "../recurring";
 import { now } from "../time";
 import type { Acks, Alert, Labels, Session, Silence, States } from "../types";
 import { destinationParts } from "../words";
-import { AckActions } from "./ack";
+import { AckActions, OutsideScope } from "./ack";
 import { briefError } from "./deliveries";
 import { AlertState } from "./group";
 import type { Interval } from "./silence_parts";
@@ -54,7 +54,7 @@ export interface Incident {
   acks: Record<string, Acks[string] & { members: number }>;
   deliveries: Delivery[];
   escalation:
-    | { state: "scheduled"; receiver: string; step: number; at: string }
+    | { state: "scheduled"; receiver: string; member?: string; step: number; at: string }
     | { state: keyof typeof ESCALATION_TEXTS };
   nextNotificationAt?: string;
   truncated: boolean;
@@ -147,7 +147,8 @@ function Escalation({ escalation, deliveries }: Incident) {
   if (escalation.state !== "scheduled") return <>{ESCALATION_TEXTS[escalation.state]}</>;
   return (
     <>
-      Step {escalation.step} to <b>{escalation.receiver}</b> <Time at={escalation.at} ago />, at{" "}
+      Step {escalation.step} to <b>{escalation.member ?? escalation.receiver}</b>
+      {escalation.member && ` (${escalation.receiver})`} <Time at={escalation.at} ago />, at{" "}
       <Time at={escalation.at} />
     </>
   );
@@ -178,6 +179,7 @@ function Acknowledgements({
             {ack.comment && `: ${ack.comment}`}
           </div>
         ))}
+        {entries.every(([, ack]) => ack.outsideScope) && <OutsideScope />}
       </div>
       <div class="actions">
         <AckActions
@@ -192,7 +194,7 @@ function Acknowledgements({
 }
 
 /* States who set a silence and until when. It covers `count` of the alerts, or all if that is 0. */
-function SilenceNotice({ id, count }: { id: string; count: number }) {
+export function SilenceNotice({ id, count }: { id: string; count: number }) {
   const { data } = useLive((signal) => get<Silence>("api/v2/silence/" + id, signal), id);
   const { during } = splitInterval(data?.matchers ?? []);
   const intervals = useTocsinApi<Interval[]>(during ? "intervals" : null).data;

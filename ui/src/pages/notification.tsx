@@ -24,7 +24,7 @@ import {
 } from "../parts";
 import { IfMaySilence, formatScopes, possibleScope, useScopes } from "../roles";
 import { ALL_STATES, type Place, alertsLink, navigate, withParams } from "../router";
-import { formatExactDuration, parseDuration } from "../time";
+import { formatExactDuration } from "../time";
 import type { Acks, Session } from "../types";
 import {
   ACK_ALERTS_MAX,
@@ -32,6 +32,7 @@ import {
   ackDurations,
   createAck,
   defaultAckDuration,
+  parseAckDuration,
 } from "./ack";
 import {
   type Incident,
@@ -200,8 +201,8 @@ function AckForm({
   const action = useAction(done);
   const submit = async (requestId: string) => {
     const problem = ackDurationProblem(preset || typed, session);
-    if (problem) throw new Error(problem);
-    const duration = formatExactDuration(parseDuration(preset || typed)!);
+    if (problem) throw new Error(`Duration: ${problem}`);
+    const duration = formatExactDuration(parseAckDuration(preset || typed));
     const result = await createAck(fingerprints, { createdBy: author.trim(), duration }, requestId);
     if (!session.user) saveAuthor(author.trim());
     return result;

@@ -39,7 +39,7 @@ function PageDialog({ session, link, close }: Props & { close: () => void }) {
     onInput: (e: { currentTarget: { value: string } }) =>
       setFields({ ...fields, [name]: e.currentTarget.value }),
   });
-  const action = useAction();
+  const action = useAction(undefined, { receiver: "Receiver", comment: "Note", link: "Not sent" });
   useUnsaved(fields.comment !== "");
 
   const page = async (requestId: string) => {

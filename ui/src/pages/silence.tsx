@@ -3,6 +3,7 @@
 import "../preloaded";
 import { hasStatus, useLive, useTocsinApi } from "../api";
 import { authorOf } from "../author";
+import { getLatest, getSilence } from "../conflict";
 import { filterOf } from "../matchers";
 import { Empty, LinkedText, Loaded, Time } from "../parts";
 import { type Place, navigate } from "../router";
@@ -10,7 +11,7 @@ import { formatRelative } from "../time";
 import type { Session, Silence } from "../types";
 import { isAck } from "./ack";
 import AckDetails from "./ack_details";
-import { Actions, getSilence } from "./silence_actions";
+import { Actions } from "./silence_actions";
 import { SilenceForm } from "./silence_form";
 import {
   type Interval,
@@ -20,6 +21,7 @@ import {
   recreatedTimes,
 } from "./silence_parts";
 
+export { Handled } from "./handled";
 export { SilenceDialog } from "./silence_dialog";
 export { SilencesPage } from "./silences";
 
@@ -73,7 +75,10 @@ export function SilencePage({
 }) {
   const id = place.id;
   const intervals = useTocsinApi<Interval[]>(edit ? null : "intervals").data;
-  const live = useLive((signal) => getSilence(id, signal), "silence " + id, edit ? 0 : undefined);
+
+  // An edit of a replaced silence would bring it back beside its successor.
+  const load = edit ? getLatest : getSilence;
+  const live = useLive((signal) => load(id, signal), "silence " + id, edit ? 0 : undefined);
   // The status is 422 if the ID is malformed.
   if (hasStatus(live.error, 404) || hasStatus(live.error, 422))
     return (
@@ -91,6 +96,12 @@ export function SilencePage({
           return (
             <section class="card">
               <h1>Edit silence</h1>
+              {silence.id !== id && (
+                <p class="warn">
+                  Replaced: you are now editing{" "}
+                  <a href={`#/silences/${silence.id}`}>the new silence</a>.
+                </p>
+              )}
               <Period silence={silence} />
               <SilenceForm
                 initial={{ matchers: silence.matchers, ...recreatedTimes(silence) }}
@@ -115,6 +126,11 @@ export function SilencePage({
               {silence.status.error && <span class="warn"> ({silence.status.error})</span>}
             </p>
             <Period silence={silence} />
+            {silence.replacedBy && (
+              <p class="warn">
+                Replaced by <a href={`#/silences/${silence.replacedBy}`}>another silence</a>.
+              </p>
+            )}
             {silence.annotations?.sync_owner && (
               <p class="dim">
                 Declared in the file of {silence.annotations.sync_owner}. The next{" "}

@@ -1,7 +1,7 @@
 /* The requests that change silences, the silence policy that limits them, and a silence's buttons. */
-import { useRef } from "preact/hooks";
 import { useAction } from "../action";
-import { ApiError, get, hasStatus, send } from "../api";
+import { get, send } from "../api";
+import { checkBeforeEnding, explainConflict, getSilence } from "../conflict";
 import { exactLabels, formatFilter } from "../matchers";
 import { alertsCount } from "../parts";
 import { isInScope, useScopes } from "../roles";
@@ -27,9 +27,6 @@ export function durationProblem(start: number, end: number, session: Session): s
   return `Too long: the silence policy limits a silence to ${formatExactDuration(maxMs)}.`;
 }
 
-export const getSilence = (id: string, signal?: AbortSignal) =>
-  get<Silence>(`api/v2/silence/${encodeURIComponent(id)}?planned=true`, signal);
-
 /* Creates a silence, or changes `seen` unless somebody else has. Returns the resulting ID. */
 export async function postSilence(
   fields: Omit<Silence, "id" | "status" | "updatedAt">,
@@ -37,38 +34,37 @@ export async function postSilence(
   requestId: string,
 ): Promise<string> {
   const params = new URLSearchParams({ requestId, ...(seen && { ifUpdatedAt: seen.updatedAt }) });
-  try {
-    const body = { ...fields, id: seen?.id };
-    return (await send<{ silenceID: string }>("POST", `api/v2/silences?${params}`, body)).silenceID;
-  } catch (e) {
-    if (!hasStatus(e, 409)) throw e;
-    throw new ApiError(409, `Not saved: ${(e as Error).message}. Check it before you try again.`);
-  }
+  const body = { ...fields, id: seen?.id };
+  const request = send<{ silenceID: string }>("POST", `api/v2/silences?${params}`, body);
+  return (await explainConflict(seen, request)).silenceID;
 }
 
-/* Returns a function that extends a displayed silence. The display lags behind a series of clicks,
- * so each extension builds on the result of the previous one if that is newer. */
-export function useExtend() {
-  const saved = useRef(new Map<string, Silence>()).current;
-  return async (shown: Silence, durationMs: number, requestId: string) => {
-    const last = saved.get(shown.id);
-    const seen = last && last.updatedAt > shown.updatedAt ? last : shown;
-    const { matchers, startsAt, createdBy, comment, annotations } = seen;
-    const endsAt = formatIso(Date.parse(seen.endsAt) + durationMs);
-    const id = await postSilence(
-      { matchers, startsAt, endsAt, createdBy, comment, annotations },
-      seen,
-      requestId + seen.id,
-    );
-    saved.set(id, await getSilence(id));
-    return `The silence now ends at ${formatTime(endsAt)}.`;
-  };
+/* The display lags behind a series of clicks, so an action builds on the result of the previous
+ * extension if that is newer. */
+const extended = new Map<string, Silence>();
+function lastSeen(shown: Silence): Silence {
+  const last = extended.get(shown.id);
+  return last && last.updatedAt > shown.updatedAt ? last : shown;
+}
+
+export async function extend(shown: Silence, durationMs: number, requestId: string) {
+  const seen = lastSeen(shown);
+  const { matchers, startsAt, createdBy, comment, annotations } = seen;
+  const endsAt = formatIso(Date.parse(seen.endsAt) + durationMs);
+  const id = await postSilence(
+    { matchers, startsAt, endsAt, createdBy, comment, annotations },
+    seen,
+    requestId + seen.id,
+  );
+  extended.set(id, await getSilence(id));
+  return `The silence now ends at ${formatTime(endsAt)}.`;
 }
 
 export async function expire(silences: Silence[]): Promise<string> {
   const mutes = await get<Mutes>("api/v2/tocsin/mutes");
   const muted = silences.reduce((n, silence) => n + (mutes[silence.id] ?? 0), 0);
   if (muted && !confirm(`${alertsCount(muted)} may notify again.`)) return "";
+  for (const silence of silences) await checkBeforeEnding(lastSeen(silence), "Not expired");
   for (const silence of silences) await send("DELETE", `api/v2/silence/${silence.id}`);
   return silences.length > 1 ? `${silences.length} silences have ended.` : "The silence has ended.";
 }
@@ -93,7 +89,6 @@ export function Actions({
   reload: () => void;
 }) {
   const action = useAction(reload);
-  const extend = useExtend();
   if (!isInScope(useScopes(), exactLabels(silence.matchers))) return null;
 
   const extendButton = (durationMs: number) => {

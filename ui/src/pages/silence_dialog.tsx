@@ -1,13 +1,15 @@
 /* The dialog that silences selected alerts. The server proposes matchers that cover only those. */
 import { useState } from "preact/hooks";
 import { get, useLive } from "../api";
+import { getSilence } from "../conflict";
 import { Dialog } from "../dialog";
 import { exactLabels } from "../matchers";
-import { Empty, Loaded, Time } from "../parts";
+import { Loaded, Time } from "../parts";
 import { isInScope, useScopes } from "../roles";
 import type { Matcher, Proposal, Session, SilenceTarget } from "../types";
 import { mayDiscard } from "../unsaved";
-import { getSilence, matchersProblem } from "./silence_actions";
+import { Handled } from "./handled";
+import { matchersProblem } from "./silence_actions";
 import { type Saved, SilenceForm } from "./silence_form";
 import { Recurrence, useIntervalsAt } from "./silence_parts";
 import { countForSelection } from "./silence_preview";
@@ -76,14 +78,20 @@ export function SilenceDialog({
   };
   const form = (proposal: Proposal | null) =>
     proposal?.matchers.length ? (
-      <SilenceForm
-        initial={{ matchers: [] }}
-        selection={{ path, proposal }}
-        session={session}
-        done={finish}
-      />
+      <>
+        {proposal.count === 0 && proposal.alreadySilenced > 0 && <Handled path={target.path} />}
+        <SilenceForm
+          initial={{ matchers: [] }}
+          selection={{ path, proposal }}
+          session={session}
+          done={finish}
+        />
+      </>
     ) : (
-      <Empty>These alerts have ended, or you may not silence them.</Empty>
+      <>
+        <h3>Nothing is left to silence</h3>
+        <Handled path={target.path} />
+      </>
     );
   return (
     <Dialog label="Silence" close={close}>

@@ -3,6 +3,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { useAction } from "../action";
 import { hasStatus } from "../api";
 import { loadAuthor, saveAuthor } from "../author";
+import { SaveButton, useClash } from "../conflict";
 import {
   exactLabels,
   filterProblem,
@@ -16,13 +17,13 @@ import {
 import { Copy, ErrorMessage } from "../parts";
 import { splitInterval, withInterval } from "../recurring";
 import { formatScopes, isInScope, possibleScope, useScopes } from "../roles";
-import { formatIso, formatTime, now } from "../time";
+import { formatFullTime, formatIso, formatTime, now, toDurationSyntax } from "../time";
 import type { Labels, Matcher, Session, Silence } from "../types";
 import { useUnsaved } from "../unsaved";
 import { durationProblem, matchersProblem, postSilence } from "./silence_actions";
 import { Coverage } from "./silence_coverage";
 import { MatcherChoices } from "./silence_matchers";
-import { CommentConflict, ForbiddenSilence } from "./silence_obstacles";
+import { ForbiddenSilence } from "./silence_obstacles";
 import { IntervalState, NO_COMMENT, commandOf, useIntervalsAt } from "./silence_parts";
 import { Preview, type Selection } from "./silence_preview";
 import { TimeFields, useTimes } from "./silence_times";
@@ -39,6 +40,10 @@ function narrowToScope(matchers: Matcher[], scopes: Labels[]): Matcher[] {
   return [...matchers, ...required.filter((a) => !matchers.some((b) => isSameMatcher(a, b)))];
 }
 
+/* Leaves out a start that has passed, because it differs for a replaced silence. */
+const describePeriod = (start: number, end: number) =>
+  `${start > now() ? `from ${formatFullTime(start)} ` : ""}until ${formatFullTime(end)}`;
+
 export interface Saved {
   id: string;
   mutesNow: boolean; // false before its start and outside its windows
@@ -46,8 +51,8 @@ export interface Saved {
 
 /* Edits an existing silence, or creates one, or creates those that are proposed for a selection.
  * `rest` is text from a link that is not a valid matcher, which the user must correct or clear.
- * `reload` fetches `existing` again after somebody else has changed it. `done` describes the first
- * silence. */
+ * `reload` fetches `existing` again after somebody else has changed or replaced it, and the form then
+ * follows it in all that the user has not changed. `done` describes the first silence. */
 export function SilenceForm({
   initial,
   rest = "",
@@ -73,10 +78,11 @@ export function SilenceForm({
 }) {
   const scopes = useScopes();
   const given = splitInterval(initial.matchers);
-  const [firstSets, setFirstSets] = useState(
-    selection?.proposal.matchers ?? [narrowToScope(given.matchers, scopes)],
-  );
-  const [during, setDuring] = useState(given.during);
+  const [dropped, setDropped] = useState<Matcher[][]>([]);
+  const proposed = selection?.proposal.matchers ?? [narrowToScope(given.matchers, scopes)];
+  const firstSets = proposed.filter((set) => !dropped.includes(set));
+  const [chosenInterval, setDuring] = useState<string>();
+  const during = chosenInterval ?? given.during;
   const current = existing?.status.state === "expired" ? undefined : existing;
   const times = useTimes(initial, current, !!during);
   const isLater = times.start > now();
@@ -94,14 +100,13 @@ export function SilenceForm({
   const [typedComment, setComment] = useState<string>();
   const comment = typedComment ?? initial.comment ?? existing?.comment ?? "";
 
-  // After a conflict, `existing` has the other person's changes.
-  const [opened] = useState(existing);
-  const [seenComment, setSeenComment] = useState(existing?.comment);
-  const hasConflict = !!current && current.comment !== seenComment && current.comment !== comment;
-  const replacesPeriod =
-    !!current &&
-    times.isChanged &&
-    (current.endsAt !== opened!.endsAt || current.startsAt !== opened!.startsAt);
+  const commentClash = useClash("the comment", current?.comment, typedComment, setComment);
+  const periodClash = useClash(
+    "the duration",
+    current && describePeriod(Date.parse(current.startsAt), Date.parse(current.endsAt)),
+    times.isChanged ? describePeriod(times.start, times.end()) : undefined,
+    (mine) => mine ?? times.reset(),
+  );
   const [error, setError] = useState("");
   const action = useAction();
   useUnsaved(
@@ -134,7 +139,8 @@ export function SilenceForm({
   let obstacle =
     matchersProblem(sets, session) || durationProblem(times.start, times.end(), session);
   if (!isPermitted) obstacle = `Your silences must include ${formatScopes(scopes)}.`;
-  if (hasConflict) obstacle = "Choose which comment to keep.";
+  if (commentClash) obstacle = "Choose which comment to keep.";
+  if (periodClash) obstacle = "Choose which duration to keep.";
 
   const addTyped = () => {
     const filter = parseFilter(text);
@@ -145,8 +151,9 @@ export function SilenceForm({
     setError("");
   };
   const save = async (requestId: string) => {
-    if (text.trim()) throw new Error(`“${text.trim()}” was not added yet: add or clear it`);
-    if (!times.durationMs) throw new Error("enter a duration such as 30m, 2h or 1d");
+    if (text.trim())
+      throw new Error(`Matchers: “${text.trim()}” was not added yet: add or clear it`);
+    if (!times.durationMs) throw new Error("Duration: enter a duration such as 30m, 2h or 1d");
     const end = times.end();
     const fields = {
       createdBy: author.trim(),
@@ -246,47 +253,30 @@ export function SilenceForm({
         <input
           name="comment"
           value={comment}
-          onInput={(e) => {
-            if (!hasConflict) setSeenComment(existing?.comment);
-            setComment(e.currentTarget.value);
-          }}
+          onInput={(e) => setComment(e.currentTarget.value)}
           placeholder="reason or ticket"
         />
       </label>
-      {hasConflict && (
-        <CommentConflict
-          theirs={current.comment}
-          mine={comment}
-          choose={(chosen) => {
-            setComment(chosen);
-            setSeenComment(current.comment);
-          }}
-        />
-      )}
-      {replacesPeriod && (
-        <p class="warn">
-          Somebody else has changed the period to the one at the top. Save replaces it.
-        </p>
-      )}
+      {commentClash}
+      {periodClash}
       {selection &&
         firstSets.map(
           (set, i) =>
             matchersProblem([offered[i]], session) && (
               <ForbiddenSilence
                 set={set}
-                drop={
-                  firstSets.length > 1
-                    ? () => setFirstSets(firstSets.filter((other) => other !== set))
-                    : undefined
-                }
+                drop={firstSets.length > 1 ? () => setDropped([...dropped, set]) : undefined}
               />
             ),
         )}
       <div class="actions">
         <ErrorMessage text={obstacle} />
-        <button class="primary" disabled={sets.some((set) => !set.length) || !!obstacle}>
+        <SaveButton
+          recreates={!!existing && !current}
+          disabled={sets.some((set) => !set.length) || !!obstacle}
+        >
           {current ? "Save" : "Silence"}
-        </button>
+        </SaveButton>
         {times.durationMs > 0 && <span>for {times.duration}</span>}
         <label class="author">
           by{" "}
@@ -306,7 +296,12 @@ export function SilenceForm({
           text={() =>
             sets
               .map((set) =>
-                commandOf(withInterval(set, during), times.duration, comment, times.start),
+                commandOf(
+                  withInterval(set, during),
+                  toDurationSyntax(times.duration),
+                  comment,
+                  times.start,
+                ),
               )
               .join("\n")
           }

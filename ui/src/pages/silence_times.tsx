@@ -1,12 +1,23 @@
 /* The start and the duration in the silence form. Times are Unix milliseconds. */
 import { useMemo, useRef, useState } from "preact/hooks";
-import { HOUR_MS, formatFullTime, fromField, now, parseDuration, toField } from "../time";
+import {
+  HOUR_MS,
+  formatFullTime,
+  fromField,
+  now,
+  parseDuration,
+  toDurationSyntax,
+  toField,
+} from "../time";
 import type { Silence } from "../types";
 import { formatRemaining } from "./silence_parts";
 
 const DURATIONS = ["30m", "1h", "2h", "8h", "1d", "3d", "1w"];
 const RECURRING_DURATIONS = ["1w", "30d", "90d", "365d"];
 const MINUTE_MS = 60_000;
+
+/* The API accepts only years of four digits. */
+const YEAR_10000_MS = Date.UTC(10_000);
 
 export type Times = ReturnType<typeof useTimes>;
 
@@ -32,7 +43,8 @@ export function useTimes(
   const start = hasStarted ? stored!.start : (typedStart ?? stored?.start ?? initial.start ?? 0);
   const duration =
     typedDuration ?? stored?.duration ?? initial.duration ?? (isRecurring ? "30d" : "2h");
-  const durationMs = parseDuration(duration) ?? 0;
+  const parsedMs = parseDuration(toDurationSyntax(duration)) ?? 0;
+  const durationMs = Math.max(start, now()) + parsedMs < YEAR_10000_MS ? parsedMs : 0;
 
   // The end of an edit stays as it is shown, so that a second attempt is the same request.
   const chosen = useMemo(() => ({ at: now(), start, duration }), [duration, start]);
@@ -50,6 +62,10 @@ export function useTimes(
     setDuration,
     end,
     presets: isRecurring ? RECURRING_DURATIONS : DURATIONS,
+    reset: () => {
+      setDuration(undefined);
+      setStart(undefined);
+    },
     isChanged: typedDuration !== undefined || typedStart !== undefined,
   };
 }

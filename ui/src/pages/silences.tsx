@@ -10,7 +10,7 @@ import { type Place, navigate, withParams } from "../router";
 import { useSteadyRows } from "../steady_rows";
 import { HOUR_MS } from "../time";
 import type { Session, Silence } from "../types";
-import { Actions, expire, useExtend } from "./silence_actions";
+import { Actions, expire, extend } from "./silence_actions";
 import {
   type Interval,
   MatcherLabels,
@@ -23,10 +23,12 @@ import {
 interface SilenceList {
   silences: Silence[]; // the first ones
   total: number;
-  counts: Record<string, number>; // by state
+  totals: Record<string, number>; // by state
 }
 const SILENCES_FIRST = 100,
   SILENCES_MAX = 5000;
+
+const endVerb = (silence: Silence) => (silence.replacedBy ? "replaced" : "expired");
 
 export function SilencesPage({ place, session }: { place: Place; session: Session }) {
   const currentUser = session.user ?? loadAuthor(),
@@ -58,7 +60,6 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
   const selected = listed.filter((silence) => selectedIds.includes(silence.id));
   const [rows, updateButton] = useSteadyRows(listed, String(params));
   const action = useAction(live.reload);
-  const extend = useExtend();
   const extendSelected = () =>
     action.run(async (requestId) => {
       for (const silence of selected) await extend(silence, HOUR_MS, requestId);
@@ -72,7 +73,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
             aria-pressed={option === state}
             onClick={() => navigate(withParams(place, { state: option }))}
           >
-            {option} {live.data?.counts[option] ?? "–"}
+            {option} {live.data?.totals[option] ?? "–"}
           </button>
         ))}
         <Search place={place} hint="creator, comment, label" name="search" />
@@ -165,7 +166,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                         </>
                       ) : (
                         <>
-                          {state === "expired" ? "expired" : "expires"}{" "}
+                          {state === "expired" ? endVerb(silence) : "expires"}{" "}
                           <Time at={silence.endsAt} ago />
                         </>
                       )}
