@@ -128,6 +128,20 @@ mono_ms timer_next(const struct timer_heap *heap)
     return (mono_ms){ heap_min_key(&heap->queue) };
 }
 
+static bool any_below(const struct heap *heap, size_t i, mono_ms until,
+                      bool (*test)(struct timer_entry *timer))
+{
+    return i < heap->count && heap->entries[i]->key <= until.ms &&
+           (test(container_of(heap->entries[i], struct timer_entry, queued)) ||
+            any_below(heap, 2 * i + 1, until, test) || any_below(heap, 2 * i + 2, until, test));
+}
+
+bool timer_any(const struct timer_heap *heap, mono_ms until,
+               bool (*test)(struct timer_entry *timer))
+{
+    return any_below(&heap->queue, 0, until, test);
+}
+
 struct timer_entry *timer_pop(struct timer_heap *heap, mono_ms now)
 {
     struct heap_entry *entry = heap_pop(&heap->queue, now.ms);

@@ -65,6 +65,11 @@ mono_ms timer_next(const struct timer_heap *heap);
 /* Disarms and returns the earliest timer whose deadline is at or before now, or returns NULL. */
 struct timer_entry *timer_pop(struct timer_heap *heap, mono_ms now);
 
+/* Returns true if a timer whose deadline is at or before `until` passes the test. Later timers are
+ * not visited. */
+bool timer_any(const struct timer_heap *heap, mono_ms until,
+               bool (*test)(struct timer_entry *timer));
+
 static inline bool timer_is_armed(const struct timer_entry *timer)
 {
     return timer->queued.at != 0;

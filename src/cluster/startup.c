@@ -27,8 +27,8 @@ struct startup_clocks startup_observe_clocks(struct startup *startup, mono_ms no
     startup->stepped_at = now;
     startup->stepped_wall = wall;
     return (struct startup_clocks){
-        .suspended = elapsed_ms - startup->tick_ms > STARTUP_SUSPENSION_MS ||
-                     wall_elapsed_ms - elapsed_ms > STARTUP_SUSPENSION_MS,
+        .suspended = elapsed_ms - startup->tick_ms > STARTUP_LATE_MS ||
+                     wall_elapsed_ms - elapsed_ms > STARTUP_JUMP_MS,
         .set_back_ms = wall_elapsed_ms < 0 ? elapsed_ms - wall_elapsed_ms : 0,
     };
 }

@@ -29,12 +29,13 @@
 
 /* The replica takes a step at least this often. A server without a cluster has no peers to catch up
  * with after a short suspension, and should rarely wake up while it is idle. */
-#define STARTUP_TICK_MS            250
+#define STARTUP_TICK_MS            500
 #define STARTUP_STANDALONE_TICK_MS 2000
 
-/* A step that is more than this late, or a larger forward jump of the wall clock, indicates a
- * suspension. The monotonic clock stands still while a whole machine is suspended. */
-#define STARTUP_SUSPENSION_MS 1000
+/* A step that is later than this after its tick, or a larger forward jump of the wall clock,
+ * indicates a suspension. The monotonic clock stands still while a whole machine is suspended. */
+#define STARTUP_LATE_MS 750
+#define STARTUP_JUMP_MS 1000
 
 struct startup {
     enum replica_phase phase;

@@ -767,6 +767,11 @@ static bool skips_slices(const struct dispatch *dispatcher, const struct dispatc
            event->kind == DISPATCH_STATUS;
 }
 
+static bool flushes_new_alert(struct timer_entry *timer)
+{
+    return container_of(timer, struct group, timer)->fired_since_flush;
+}
+
 /* Does one slice of each task (D3). */
 static void run_slices(struct dispatch *dispatcher, struct notify_out *out)
 {
@@ -783,6 +788,9 @@ static void run_slices(struct dispatch *dispatcher, struct notify_out *out)
         announcer_step(dispatcher->announcer, dispatcher->now, dispatcher->wall);
     }
 
+    if (timer_any(&dispatcher->timers, notifier_lookahead(dispatcher->notifier, dispatcher->now),
+                  flushes_new_alert))
+        notifier_expect_alert(dispatcher->notifier);
     notifier_set_ready(dispatcher->notifier, is_ready_to_send(dispatcher));
     notifier_step(dispatcher->notifier, dispatcher->now, dispatcher->wall, SLICE, out);
     collect_finished_flushes(dispatcher);

@@ -66,6 +66,8 @@ struct sender_order {
     bool ready;
     mono_ms regular_at, extra_at; /* The next status of either kind. */
     mono_ms extra_sent_at;
+    unsigned busy_statuses; /* The replica becomes idle after this many more regular statuses. */
+    bool is_slow;           /* All members were idle at the last regular status. */
 
     /* Maps the key_hash of a recently failed delivery to an allocated mono_ms, until which
      * statuses list it. If there are many, each status continues at failed_cursor. */

@@ -429,6 +429,12 @@ void notifier_receive_status(struct notifier *notifier, struct wire_time wall, s
 /* Sets whether peers should wait for this replica to send. */
 void notifier_set_ready(struct notifier *notifier, bool ready);
 
+/* An idle replica learns only slowly that a peer has failed. If a new alert will be flushed by the
+ * time that notifier_lookahead() returns, the caller must call notifier_expect_alert(), so that the
+ * peers' states are known by then. */
+mono_ms notifier_lookahead(const struct notifier *notifier, mono_ms now);
+void notifier_expect_alert(struct notifier *notifier);
+
 /* Returns how far the slowest clock of a responsive peer is behind the local one, in milliseconds,
  * or 0 if none is behind by more than ALERT_CLOCK_TOLERANCE_MS. */
 int64_t notifier_clock_lag_ms(const struct notifier *notifier);

@@ -6,7 +6,7 @@
 
 #include <stdlib.h>
 
-enum { FLAG_READY = 1, HEADER_BYTES = 9, ITEM_BYTES = 9 };
+enum { FLAG_READY = 1, FLAG_IDLE = 2, HEADER_BYTES = 9, ITEM_BYTES = 9 };
 
 uint64_t sender_key(struct str nflog_key)
 {
@@ -18,7 +18,7 @@ uint64_t sender_key(struct str nflog_key)
 
 void sender_status_encode(struct buf *out, const struct sender_status *status)
 {
-    buf_byte(out, status->ready ? FLAG_READY : 0);
+    buf_byte(out, (char)((status->ready ? FLAG_READY : 0) | (status->is_idle ? FLAG_IDLE : 0)));
     buf_le64(out, (uint64_t)status->clock);
     uvarint_write(out, status->name.n);
     buf_str(out, status->name);
@@ -39,6 +39,7 @@ bool sender_status_decode(struct str bytes, struct sender_status *status)
     if (bytes.n < HEADER_BYTES)
         return false;
     status->ready = bytes.p[0] & FLAG_READY;
+    status->is_idle = bytes.p[0] & FLAG_IDLE;
     status->clock = (wall_ms)get_le64(bytes.p + 1);
 
     struct str rest = str_from(bytes, HEADER_BYTES);

@@ -45,6 +45,7 @@ struct sender_item {
 struct sender_status {
     struct str name;
     bool ready;
+    bool is_idle; /* The replica does not need frequent statuses from its peers. */
     wall_ms clock;
     size_t items_count;
     struct sender_item items[SENDER_ITEMS_MAX];

@@ -2,6 +2,9 @@
  * status of each peer, broadcasts this replica's own, and applies rules 1 to 4 of
  * docs/developers/formats/sender-order.md. Rule 5 is in attempt.c.
  *
+ * Statuses are frequent only while some member is not idle. A replica stops being idle as soon as a
+ * decision may depend on a peer, which then has five frequent statuses to respond to.
+ *
  * Invariants, of which notify_turn_check() verifies O2 to O4:
  * - O1: Whatever peers report, notify_turn_time() is at most TURN_DELAY_MS_MAX after Alertmanager's
  *   send time or the time of a retry, and one peer timeout more behind a peer's queue. A wrong or
@@ -23,6 +26,9 @@ enum {
     /* At 5% loss, all messages of one failover timeout are lost less than once in 100,000. */
     STATUSES_PER_TIMEOUT = 6,
     STATUS_GAP_MS_MIN = 10,
+
+    /* The phases of two idle replicas can put two statuses of one between those of the other. */
+    MISSED_WHILE_IDLE_MAX = 2,
 
     /* The items of a status that are set aside for integrations and for open attempts. Failures get
      * the rest. */
@@ -147,6 +153,7 @@ void notify_turn_set_members(struct notifier *notifier, mono_ms now,
         order->regular_at = order->extra_at = MONO_NEVER;
     else if (!mono_before(order->regular_at, MONO_NEVER))
         order->regular_at = now;
+    order->busy_statuses = STATUSES_PER_TIMEOUT;
 }
 
 /* Wakes the deliveries for which `status` has an item that `other` lacks or has differently. */
@@ -205,6 +212,20 @@ void notifier_set_ready(struct notifier *notifier, bool ready)
     if (notifier->order.ready != ready)
         notify_turn_announce(notifier);
     notifier->order.ready = ready;
+}
+
+mono_ms notifier_lookahead(const struct notifier *notifier, mono_ms now)
+{
+    /* One timeout may pass until the next step, and detecting a failure takes another. */
+    const struct sender_order *order = &notifier->order;
+    const bool may_be_idle =
+        order->busy_statuses <= 1 && mono_before(order->regular_at, MONO_NEVER);
+    return may_be_idle ? mono_add(now, 2 * notifier->options.failover_timeout_ms) : (mono_ms){ 0 };
+}
+
+void notifier_expect_alert(struct notifier *notifier)
+{
+    notifier->order.busy_statuses = STATUSES_PER_TIMEOUT + 1;
 }
 
 void notify_turn_failed(struct stage_call *call, struct delivery *delivery)
@@ -283,6 +304,7 @@ static void broadcast_status(struct stage_call *call)
     struct sender_status status = { .name = buf_view(
                                         &notifier->order.peers[notifier->order.position].name),
                                     .ready = notifier->order.ready,
+                                    .is_idle = notifier->order.busy_statuses == 0,
                                     .clock = wire_time_to_ms(call->wall) };
 
     const struct integration_load *load;
@@ -309,28 +331,65 @@ static void broadcast_status(struct stage_call *call)
         arena_str(&call->out->arena, buf_view(&notifier->text));
 }
 
+/* Returns true if this replica has something to report, or needs to know what its peers do. */
+static bool is_busy(const struct notifier *notifier)
+{
+    const struct sender_order *order = &notifier->order;
+    for (size_t i = 0; i < order->peers_count; i++)
+        if (order->peers[i].sends_status && order->peers[i].missed > MISSED_WHILE_IDLE_MAX)
+            return true;
+    return mono_before(order->extra_at, MONO_NEVER) || order->failed.count > 0 ||
+           notifier->by_attempt.count > 0 || notifier->delivery_timers.queue.count > 0 ||
+           notifier->health_timers.queue.count > 0 || notifier->owed_timers.queue.count > 0;
+}
+
+static bool are_all_idle(const struct sender_order *order)
+{
+    for (size_t i = 0; i < order->peers_count; i++)
+        if (is_responsive(&order->peers[i]) && !order->peers[i].status.is_idle)
+            return false;
+
+    /* A member that takes no turn cannot say that it is busy. */
+    return order->busy_statuses == 0 && order->peers_count <= POSITION_MAX;
+}
+
+/* A peer's missing statuses are counted against this replica's own and not against the clock. If
+ * this thread was stalled, the statuses of the peers are still in its mailbox. */
+static void begin_regular_status(struct stage_call *call)
+{
+    struct sender_order *order = &call->notifier->order;
+    const bool was_slow = order->is_slow;
+    if (order->busy_statuses > 0)
+        order->busy_statuses--;
+    order->is_slow = are_all_idle(order);
+
+    const int64_t interval_ms =
+        call->notifier->options.failover_timeout_ms / (order->is_slow ? 1 : STATUSES_PER_TIMEOUT);
+    order->regular_at = mono_add(call->now, max_i64(interval_ms, STATUS_GAP_MS_MIN));
+    for (size_t i = 0; i < order->peers_count; i++) {
+        struct sender_peer *peer = &order->peers[i];
+        if (!is_responsive(peer))
+            continue;
+        peer->missed = was_slow && !order->is_slow ? 1 : peer->missed + 1;
+        update_peer_state(call->notifier, peer);
+    }
+    summarize_peers(call->notifier);
+}
+
 void notify_turn_step(struct stage_call *call)
 {
     struct sender_order *order = &call->notifier->order;
+    if (!mono_before(order->regular_at, MONO_NEVER))
+        return;
+    if (is_busy(call->notifier))
+        notifier_expect_alert(call->notifier);
+    if (order->is_slow && !are_all_idle(order))
+        order->regular_at = call->now;
     if (mono_before(call->now, mono_min(order->regular_at, order->extra_at)))
         return;
 
-    /* A peer's missing statuses are counted against this replica's own and not against the clock.
-     * If this thread was stalled, the statuses of the peers are still in its mailbox. */
-    if (!mono_before(call->now, order->regular_at)) {
-        const int64_t interval_ms =
-            call->notifier->options.failover_timeout_ms / STATUSES_PER_TIMEOUT;
-        order->regular_at = mono_add(call->now, max_i64(interval_ms, STATUS_GAP_MS_MIN));
-        for (size_t i = 0; i < order->peers_count; i++) {
-            struct sender_peer *peer = &order->peers[i];
-            if (!is_responsive(peer))
-                continue;
-            peer->missed++;
-            update_peer_state(call->notifier, peer);
-        }
-        summarize_peers(call->notifier);
-    }
-
+    if (!mono_before(call->now, order->regular_at))
+        begin_regular_status(call);
     if (mono_before(order->extra_at, MONO_NEVER))
         order->extra_sent_at = call->now;
     order->extra_at = MONO_NEVER;

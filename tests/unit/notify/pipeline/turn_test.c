@@ -107,6 +107,64 @@ static void status_is_sent_six_times_a_second_if_a_peer_reads_it(void **state)
     assert_int_equal(fixture.statuses_sent, 60);
 }
 
+/* Lets the peers say that they are idle, and runs until this replica is too. */
+static void become_idle(void)
+{
+    for (size_t i = 0; i < MEMBERS; i++)
+        fixture.peers[i].status.is_idle = true;
+    run_for_ms(3 * FAILOVER_TIMEOUT_MS);
+    assert_true(fixture.last_status.is_idle);
+}
+
+static size_t count_statuses_during_ms(int64_t duration_ms)
+{
+    const size_t before = fixture.statuses_sent;
+    run_for_ms(duration_ms);
+    return fixture.statuses_sent - before;
+}
+
+static void status_is_sent_once_a_second_only_while_all_are_idle(void **)
+{
+    join_cluster(THIS_REPLICA, TOCSIN, TOCSIN);
+    become_idle();
+    assert_int_equal(count_statuses_during_ms(10 * FAILOVER_TIMEOUT_MS), 10);
+
+    fixture.peers[THIRD_MEMBER].status.is_idle = false;
+    receive_peer_statuses();
+
+    assert_int_equal(count_statuses_during_ms(9900), 60);
+}
+
+static void peer_that_fails_while_all_are_idle_is_skipped_within_the_timeout(void **)
+{
+    join_cluster(TOCSIN, THIS_REPLICA, TOCSIN);
+    become_idle();
+    fixture.peers[FIRST_MEMBER].unresponsive = true;
+    const int64_t failed_ms = elapsed_ms();
+
+    FLUSH(fire("A"));
+
+    assert_in_range(await_attempt_ms(0) - failed_ms, UNRESPONSIVE_AFTER_MS - STATUS_INTERVAL_MS,
+                    FAILOVER_TIMEOUT_MS);
+}
+
+static void expected_alert_does_not_wait_for_a_peer_that_failed_while_all_were_idle(void **)
+{
+    join_cluster(TOCSIN, THIS_REPLICA, TOCSIN);
+    become_idle();
+    fixture.peers[FIRST_MEMBER].unresponsive = true;
+    assert_int_equal(notifier_lookahead(fixture.notifier, fixture.now).ms - fixture.now.ms,
+                     2 * FAILOVER_TIMEOUT_MS);
+    notifier_expect_alert(fixture.notifier);
+    run_pending_work();
+    run_for_ms(FAILOVER_TIMEOUT_MS);
+    const int64_t flushed_ms = elapsed_ms();
+
+    FLUSH(fire("A"));
+
+    assert_int_equal(await_attempt_ms(0), flushed_ms);
+}
+
 static void change_of_readiness_is_announced_at_once(void **state)
 {
     (void)state;
@@ -1289,6 +1347,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(status_is_sent_six_times_a_second_if_a_peer_reads_it),
+        TEST(status_is_sent_once_a_second_only_while_all_are_idle),
+        TEST(peer_that_fails_while_all_are_idle_is_skipped_within_the_timeout),
+        TEST(expected_alert_does_not_wait_for_a_peer_that_failed_while_all_were_idle),
         TEST(change_of_readiness_is_announced_at_once),
         TEST(every_attempt_is_announced_in_the_step_that_starts_it),
         TEST(status_follows_attempts_failures_and_stalls),
