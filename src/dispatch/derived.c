@@ -21,6 +21,7 @@
  * group's timer. */
 #include "dispatch/dispatch_int.h"
 
+#include "base/mem.h"
 #include "base/minmax.h"
 #include "silence/ack.h"
 #include "silence/override.h"
@@ -317,29 +318,44 @@ static void postpone_step(struct dispatch *dispatcher, const struct group *group
 
 /* ---- Rotations ---- */
 
-static struct roster roster_of(const struct dispatch *dispatcher, const struct route *member)
+static bool covers(const struct dispatch *dispatcher, const struct known_shift *known, wall_ms at)
 {
-    const struct override_list *overrides = silence_store_overrides(dispatcher->silences);
-    return (struct roster){ member->owner->receiver, member->owner->rotation, overrides->v,
-                            overrides->n };
+    return known && known->from <= at && at < known->until &&
+           known->overrides_version == silence_store_overrides(dispatcher->silences)->version;
 }
 
-/* Each alert asks for each member, so the result is kept for the rest of the step. */
+/* Finding a shift reads all overrides, which is why the current one is kept. */
+static struct known_shift shift_at(const struct dispatch *dispatcher, const struct route *member,
+                                   wall_ms at)
+{
+    const struct known_shift *known =
+        map64_get(&dispatcher->shifts, (uintptr_t)member->owner->rotation);
+    if (covers(dispatcher, known, at))
+        return *known;
+
+    const struct override_list *overrides = silence_store_overrides(dispatcher->silences);
+    const struct roster roster = { member->owner->receiver, member->owner->rotation, overrides->v,
+                                   overrides->n };
+    const struct shift shift = roster_shift_at(&roster, at);
+    return (struct known_shift){ .overrides_version = overrides->version,
+                                 .member = shift.member,
+                                 .next_member = roster_shift_at(&roster, shift.until).member,
+                                 .from = shift.from,
+                                 .until = shift.until,
+                                 .on_duty_since = roster_on_duty_since(&roster, shift) };
+}
+
 static const struct known_shift *current_shift(struct dispatch *dispatcher,
                                                const struct route *member)
 {
-    constexpr size_t capacity = ARRAY_LEN(dispatcher->shifts);
-    for (size_t i = 0; i < min_size(dispatcher->shifts_count, capacity); i++)
-        if (dispatcher->shifts[i].rotation == member->owner->rotation)
-            return &dispatcher->shifts[i];
-
-    const struct roster roster = roster_of(dispatcher, member);
-    const struct shift shift = roster_shift_at(&roster, wire_time_to_ms(dispatcher->wall));
-    struct known_shift *known = &dispatcher->shifts[dispatcher->shifts_count++ % capacity];
-    *known = (struct known_shift){ .rotation = roster.rotation,
-                                   .member = shift.member,
-                                   .next_member = roster_shift_at(&roster, shift.until).member,
-                                   .until = shift.until };
+    const uint64_t key = (uintptr_t)member->owner->rotation;
+    const wall_ms now = wire_time_to_ms(dispatcher->wall);
+    struct known_shift *known = map64_get(&dispatcher->shifts, key);
+    if (!covers(dispatcher, known, now)) {
+        const struct known_shift shift = shift_at(dispatcher, member, now);
+        known = mem_dup(&shift, sizeof shift);
+        mem_free(map64_put(&dispatcher->shifts, key, known));
+    }
     return known;
 }
 
@@ -361,13 +377,12 @@ struct duty dispatch_derived_duty_at(const struct dispatch *dispatcher, const st
     if (group->route->kind != ROUTE_MEMBER && !route_is_step_of_member(group->route))
         return (struct duty){};
     const struct route *route = group->route->member;
-    const struct roster roster = roster_of(dispatcher, route);
-    const struct shift shift = roster_shift_at(&roster, at);
+    const struct known_shift shift = shift_at(dispatcher, route, at);
     if (str_eq(shift.member, route->receiver))
-        return (struct duty){ .since = roster_on_duty_since(&roster, shift), .until = shift.until };
+        return (struct duty){ .since = shift.on_duty_since, .until = shift.until };
     return (struct duty){
         .is_off = true,
-        .is_next = str_eq(roster_shift_at(&roster, shift.until).member, route->receiver),
+        .is_next = str_eq(shift.next_member, route->receiver),
         .until = shift.until,
     };
 }

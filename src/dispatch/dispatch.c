@@ -151,6 +151,9 @@ static void free_config_state(struct dispatch *dispatcher)
     mem_free(dispatcher->by_route);
     mem_free(dispatcher->due.queues);
     router_release(dispatcher->router);
+    for (size_t i = 0, cursor = 0; i < dispatcher->shifts.count; i++)
+        mem_free(map64_next(&dispatcher->shifts, &cursor));
+    map64_deinit(&dispatcher->shifts);
 
     /* After many reloads in quick succession, one inhibitor has to be freed at once. */
     if (dispatcher->old_inhibitors_count == OLD_INHIBITORS_MAX)
@@ -379,7 +382,6 @@ static void activate_config(struct dispatch *dispatcher, struct notify_out *out)
     free_config_state(dispatcher);
 
     dispatcher->config = dispatcher->next.config;
-    dispatcher->shifts_count = 0;
     dispatcher->router = dispatcher->next.router;
     dispatcher->next.router = NULL;
     silence_store_set_intervals(dispatcher->silences, dispatcher->config.intervals);
@@ -803,7 +805,6 @@ void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wa
     const bool is_brief = event && skips_slices(dispatcher, event);
     dispatcher->now = now;
     dispatcher->wall = wall;
-    dispatcher->shifts_count = 0;
     OBSERVE(dispatcher, step_begins, now, wall);
 
     if (event)

@@ -169,11 +169,11 @@ struct departures {
     struct map receivers;          /* By name. */
 };
 
-/* The members of a rotation that are on duty during the current step, and next. */
+/* A shift of a rotation. It is valid while the overrides have this version. */
 struct known_shift {
-    const struct rotation *rotation;
+    uint64_t overrides_version;
     struct str member, next_member;
-    wall_ms until;
+    wall_ms from, until, on_duty_since;
 };
 
 /* The state of view.c. */
@@ -226,8 +226,7 @@ struct dispatch {
     struct timer_heap timers;
     struct due_groups due;
     struct departures departures;
-    struct known_shift shifts[8];
-    size_t shifts_count;
+    struct map64 shifts; /* Maps the address of a rotation to its allocated current shift. */
 
     bool settled;
     bool has_peers;

@@ -97,6 +97,7 @@ void override_list_add(struct override_list *list, const struct silence *silence
         return;
     MEM_RESERVE(list->v, list->capacity, list->n + 1);
     list->v[list->n++] = override;
+    list->version++;
 }
 
 void override_list_remove(struct override_list *list, const struct silence *silence)
@@ -107,6 +108,7 @@ void override_list_remove(struct override_list *list, const struct silence *sile
     for (size_t i = 0; i < list->n; i++)
         if (str_eq(list->v[i].id, override.id)) {
             list->v[i] = list->v[--list->n];
+            list->version++;
             return;
         }
 }

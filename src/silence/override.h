@@ -48,6 +48,7 @@ bool override_is_selected_by(const struct matchers *filters);
 struct override_list {
     struct rotation_override *v;
     size_t n, capacity;
+    uint64_t version; /* It changes whenever an override is added or removed. */
 };
 
 /* Add and remove one version of a silence. They do nothing unless it is an override. The owner
