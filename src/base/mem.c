@@ -50,9 +50,15 @@ void mem_trim(void)
 
 void *mem_alloc(size_t n)
 {
-    void *p = calloc(1, n ? n : 1);
+    /* Before glibc 2.41, calloc() bypasses the thread's cache of small blocks and takes a lock. The
+     * compiler would turn malloc() and memset() back into calloc(). */
+    constexpr size_t CACHED_BYTES_MAX = 1024;
+    const bool is_small = n <= CACHED_BYTES_MAX;
+    void *p = is_small ? malloc(n ? n : 1) : calloc(1, n);
     if (UNLIKELY(!p))
         out_of_memory(n);
+    if (is_small)
+        explicit_bzero(p, n);
     return p;
 }
 
