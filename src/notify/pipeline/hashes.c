@@ -7,8 +7,6 @@
 
 #include "base/mem.h"
 
-#include <stdlib.h>
-
 static const size_t INSERTION_MAX = 32;
 
 static void sort_few(uint64_t *v, size_t n)
@@ -75,5 +73,8 @@ struct nflog_hashes notify_sorted_hashes(struct arena *arena, struct nflog_hashe
 
 bool notify_has_hash(const uint64_t *sorted, size_t n, uint64_t hash)
 {
-    return n && bsearch(&hash, sorted, n, sizeof hash, mem_compare_u64);
+    /* Hashes are random, so the branches of bsearch() would be mispredicted half of the time. */
+    for (; n > 1; n -= n / 2)
+        sorted += sorted[n / 2] <= hash ? n / 2 : 0;
+    return n == 1 && *sorted == hash;
 }
