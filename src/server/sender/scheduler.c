@@ -6,7 +6,8 @@
  * Each integration has separate queues for each lane, and for small and large tasks. The first
  * notifications of groups have their own queues, so that they do not wait behind updates during an
  * alert storm. A new such queue starts every FIRST_PERIOD_MS, so that a new group does not wait
- * behind the first notifications of the storm either. */
+ * behind the first notifications of the storm either. The groups of a storm share a few alert
+ * names, so a first notification about a name that no other is waiting with goes before them. */
 #include "server/sender/scheduler.h"
 
 #include "base/mem.h"
@@ -15,6 +16,7 @@
 enum {
     BACKLOG_US_MAX = 2000,
     FIRST_LEAD_US = 2000,
+    NEW_TOPIC_LEAD_US = 2 * FIRST_LEAD_US,
     FIRST_PERIOD_MS = 5000,
     RENDERED_BYTES_PER_US = 100,
     UNCONNECTED_MAX = 32, /* As many requests as the HTTP client starts per loop iteration. */
@@ -32,6 +34,7 @@ struct task_queue {
     uint64_t key;
     enum lane lane;
     bool is_large;
+    int64_t lead_us; /* How far its tasks are moved ahead. */
     struct task_list waiting;
     TAILQ_ENTRY(task_queue) link;
     int64_t finish_us; /* The virtual time at which its started tasks end. */
@@ -153,12 +156,16 @@ void scheduler_add(struct scheduler *scheduler, mono_ms now, struct task *task)
     const enum lane lane = suspicion_of(scheduler, now, task).lane;
     const bool is_large = bytes_of(task) > percent_of_limit(scheduler, 1);
     const uint64_t period = task->is_first ? 1 + (uint64_t)now.ms / FIRST_PERIOD_MS : 0;
-    const uint64_t parts[] = { task->integration, lane, is_large, period };
+    int64_t lead_us = 0;
+    if (task->is_first)
+        lead_us = int_map64_add(&scheduler->topics, task->topic, 1) == 1 ? NEW_TOPIC_LEAD_US
+                                                                         : FIRST_LEAD_US;
+    const uint64_t parts[] = { task->integration, lane, is_large, period, (uint64_t)lead_us };
     const uint64_t key = str_hash(str_of((const char *)parts, sizeof parts), 0);
     struct task_queue *queue = map64_get(&scheduler->queues, key);
     if (!queue) {
         queue = MEM_NEW(struct task_queue);
-        *queue = (struct task_queue){ key, lane, is_large, .last_us = -1 };
+        *queue = (struct task_queue){ key, lane, is_large, lead_us, .last_us = -1 };
         TAILQ_INIT(&queue->waiting);
         (void)map64_put(&scheduler->queues, key, queue);
     }
@@ -177,6 +184,8 @@ void scheduler_add(struct scheduler *scheduler, mono_ms now, struct task *task)
 static void stop_waiting(struct scheduler *scheduler, struct task *task)
 {
     scheduler->waiting_count--;
+    if (task->is_first)
+        (void)int_map64_add(&scheduler->topics, task->topic, -1);
     TAILQ_REMOVE(&task->queue->waiting, task, link);
     if (TAILQ_EMPTY(&task->queue->waiting))
         TAILQ_REMOVE(&scheduler->backlog, task->queue, link);
@@ -304,13 +313,12 @@ static int64_t finish_us(const struct scheduler *scheduler, const struct task *t
     return max_i64(task->queue->finish_us + cost_us(task), scheduler->virtual_us);
 }
 
-/* Returns the sort key of a task; the lowest starts first. A group's first notification is moved
- * ahead by FIRST_LEAD_US, unless the previous task was also one. That keeps first notifications
- * from starving other tasks. */
+/* Returns the sort key of a task; the lowest starts first. A task has its lead only if the previous
+ * task had a smaller one. That keeps first notifications from starving other tasks. */
 static int64_t rank_us(const struct scheduler *scheduler, const struct task *task)
 {
-    const bool has_lead = task->is_first && !scheduler->last_was_first;
-    return finish_us(scheduler, task) - (has_lead ? FIRST_LEAD_US : 0);
+    const int64_t lead_us = task->queue->lead_us;
+    return finish_us(scheduler, task) - (lead_us > scheduler->last_lead_us ? lead_us : 0);
 }
 
 /* Returns the task that would end first among those that may start, or NULL. */
@@ -378,7 +386,7 @@ struct task *scheduler_next(struct scheduler *scheduler, mono_ms now)
     scheduler->virtual_us = max_i64(scheduler->virtual_us, start_us);
     queue->finish_us = start_us + task->estimated_us;
 
-    scheduler->last_was_first = task->is_first;
+    scheduler->last_lead_us = queue->lead_us;
     scheduler->unmeasured_bytes += bytes_of(task);
     scheduler->processes[task->process].exists = true;
     TAILQ_INSERT_TAIL(&scheduler->processes[task->process].tasks, task, link);
@@ -401,6 +409,7 @@ void scheduler_deinit(struct scheduler *scheduler)
     scheduler_check(scheduler);
     ASSERT(scheduler->queues.count == 0);
     map64_deinit(&scheduler->queues);
+    int_map64_deinit(&scheduler->topics);
     free_suspicions(scheduler);
 }
 

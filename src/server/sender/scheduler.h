@@ -33,6 +33,7 @@ struct task {
     /* Input fields. A delivery is one group at one integration. */
     uint64_t integration, delivery; /* Identifying hashes, which change with each reload. */
     bool is_first;                  /* This is the first notification of its group. */
+    uint64_t topic;                 /* A hash of its alert name, if it is a first notification. */
     int64_t render_bytes;           /* The estimated memory that rendering needs. */
     bool is_test;                   /* This is a preview or a receiver test. */
     bool was_shed;                  /* The attempt was interrupted earlier to free memory. */
@@ -63,6 +64,7 @@ struct scheduler {
 
     /* The remaining fields are private. */
     struct map64 queues, suspicions;
+    struct int_map64 topics; /* The number of waiting first notifications for each topic. */
     TAILQ_HEAD(, task_queue) backlog; /* The queues that have waiting tasks. */
     int64_t virtual_us;
     mono_ms suspicions_until;
@@ -70,7 +72,7 @@ struct scheduler {
     int64_t large_bytes, reserve_bytes; /* Held by large tasks, and by small guaranteed ones. */
     int64_t unallocated_bytes;          /* The part of held_bytes that is not allocated yet. */
     int64_t unmeasured_bytes;           /* Task memory that `usage` may not include yet. */
-    bool last_was_first;                /* The latest task to start had is_first set. */
+    int64_t last_lead_us;               /* That of the latest task to start. */
 
     /* The tasks of LANE_REPEATED start in batches, called turns. Each failure halves the size of
      * the batch, until the task that causes the failure runs alone. */

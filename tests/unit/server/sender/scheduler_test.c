@@ -186,6 +186,23 @@ static void first_notification_passes_waiting_updates(void **state)
     simulation_free(sim);
 }
 
+/* The 300 new groups of a storm need 15 s of rendering. */
+static void page_about_another_alert_passes_the_first_notifications_of_a_storm(void **)
+{
+    struct simulation *sim = simulation_new(/*other_mib=*/10);
+    for (uint64_t i = 0; i < 300; i++)
+        add_attempt(sim, i % 100,
+                    (struct attempt){ .render_ms = 50, .task = { .is_first = true, .topic = 1 } });
+    const struct attempt *page = add_attempt(
+        sim, 0, (struct attempt){ .due_ms = 1000, .task = { .is_first = true, .topic = 2 } });
+
+    run_until(sim, 60000);
+
+    assert_in_range(page->delivered_ms, 1000, 1300);
+    assert_in_range(page[-1].delivered_ms, 10000, 40000);
+    simulation_free(sim);
+}
+
 /* 20 integrations have 60 attempts that each render for 1 s. A page of another integration waits
  * for at most one of them. A later burst of 100 pages, which ends with page[-1], takes at most 6
  * s. */
@@ -270,6 +287,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(healthy_attempts_are_delivered_beside_crashes),
         cmocka_unit_test(first_notification_passes_waiting_updates),
+        cmocka_unit_test(page_about_another_alert_passes_the_first_notifications_of_a_storm),
         cmocka_unit_test(page_waits_for_one_slow_rendering),
         cmocka_unit_test(receiver_that_hangs_leaves_memory_for_a_page),
         cmocka_unit_test(new_page_passes_the_stalled_pages_of_its_own_receiver),
