@@ -88,6 +88,7 @@ struct notification {
     struct labels route_labels;              /* Templates, which the sender renders. */
     const struct notification_alert *alerts; /* In the order of the flush. */
     size_t alerts_count;
+    size_t withheld_count; /* Further alerts, which a sender was not given (notify_io.h). */
     enum notify_reason reason;
     struct notification_origin origin;
     struct str external_url;

@@ -95,7 +95,6 @@ struct attempt_state {
     struct str style_error; /* Why the actionable message failed, if the default one replaced it. */
     struct str logged_fault;    /* send.fault_error for the log, if that lacks a quotation. */
     struct str token_quotation; /* It belongs to the error of the last request. */
-    bool may_substitute;        /* A substitute is allowed, and none has been rendered. */
     bool skipped_request;       /* The substitute took the place of a request that was ready. */
     struct str rejected_recipients, rejection; /* See struct smtp_result. */
     const char *redirect_warning;              /* About the last HTTP request, or NULL. */
@@ -489,7 +488,7 @@ static void choose_message(struct active_attempt *attempt, enum message_choice c
     send->is_substitute = choice == CHOICE_SUBSTITUTE;
     if (send->is_substitute) {
         substitute_begin(send);
-        state->may_substitute = false;
+        send->may_substitute = false;
     } else {
         send->is_actionable =
             (attempt->spec.receiver->is_actionable || send->notification->origin.is_announcement) &&
@@ -509,7 +508,7 @@ static void choose_message(struct active_attempt *attempt, enum message_choice c
 
 static bool needs_substitute(const struct attempt_state *state)
 {
-    return state->may_substitute && state->send.fault != CONTENT_OK;
+    return state->send.may_substitute && state->send.fault != CONTENT_OK;
 }
 
 /* ---- one request ---- */
@@ -1139,9 +1138,10 @@ static void begin_attempt(struct active_attempt *attempt)
     inherit_data(&state->send, spec->notification->data, spec->notification->data_count);
 
     /* A test and a shadow exist to find the faults that a substitute would work around. */
-    state->may_substitute = spec->receiver->allows_substitute &&
-                            receiver_has_substitute(state->send.type, spec->integration->config) &&
-                            !attempt->report && !io->options.render_only;
+    state->send.may_substitute =
+        spec->receiver->allows_substitute &&
+        receiver_has_substitute(state->send.type, spec->integration->config) && !attempt->report &&
+        !io->options.render_only;
 
     struct file_source sources[SEND_FILES_MAX];
     send_list_files(&state->send);
@@ -1178,12 +1178,24 @@ uint64_t notify_io_integration_key(const struct notify_attempt *attempt)
     return str_hash(attempt->notification->receiver, seed) | 1;
 }
 
-size_t notify_io_estimate_bytes(const struct notification *notification)
+size_t notify_io_needed_alerts(const struct notify_attempt *attempt)
+{
+    const struct notification *notification = attempt->notification;
+    const struct notify_integration *integration = attempt->integration;
+    const bool may_have_style = attempt->receiver->is_actionable ||
+                                notification->origin.is_announcement ||
+                                receiver_has_substitute(integration->type, integration->config);
+    if (integration->alerts_max == 0 || may_have_style || notification->route_labels.n > 0)
+        return notification->alerts_count;
+    return (size_t)min_u64(integration->alerts_max, notification->alerts_count);
+}
+
+size_t notify_io_estimate_bytes(const struct notification *notification, size_t count)
 {
     /* The text is in the sender's alert, in the output of a template and in the request. */
     enum { TEXT_COPIES = 3, BYTES_PER_ALERT = 640, BYTES_PER_LABEL = 64 };
     size_t bytes = 0;
-    for (size_t i = 0; i < notification->alerts_count; i++) {
+    for (size_t i = 0; i < count; i++) {
         const struct alert *alert = notification_visit(notification, i);
         struct alert_walk walks[] = { alert_walk_labels(alert), alert_walk_annotations(alert) };
         bytes += BYTES_PER_ALERT + TEXT_COPIES * alert->schema->generator_url.n;

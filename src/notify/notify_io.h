@@ -61,9 +61,13 @@ void notify_io_init_metrics(void);
 /* Returns a number other than 0 that identifies an attempt's integration, also across reloads. */
 uint64_t notify_io_integration_key(const struct notify_attempt *attempt);
 
-/* Estimates the peak memory for passing a notification to a sender and rendering it with a default
- * template. May be called on any thread. */
-size_t notify_io_estimate_bytes(const struct notification *notification);
+/* Returns how many of the first alerts an attempt can use. With max_alerts, it needs only the
+ * number of the others, unless something in its message describes the whole group. */
+size_t notify_io_needed_alerts(const struct notify_attempt *attempt);
+
+/* Estimates the peak memory for passing the first `count` alerts of a notification to a sender and
+ * rendering them with a default template. May be called on any thread. */
+size_t notify_io_estimate_bytes(const struct notification *notification, size_t count);
 
 struct test_report;
 

@@ -160,6 +160,7 @@ struct send_attempt {
 
     enum content_fault fault; /* The first one of the attempt. */
     struct str fault_error;   /* Describes it to operators. No message may contain it. */
+    bool may_substitute;      /* A substitute is allowed, and none has been rendered. */
     bool is_substitute;       /* See substitute.h. This implies is_actionable. */
     const struct render_data *template_data; /* That of the last message, for its substitute. */
     struct str delivery_id; /* See notification_delivery_id(). Each message has its own. */

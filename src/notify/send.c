@@ -67,6 +67,12 @@ void send_render_init(struct send_render *render, struct send_attempt *attempt, 
                                              .route_labels_rendered = true };
 }
 
+size_t send_truncated_count(const struct send_render *render)
+{
+    const struct notification *notification = render->attempt->notification;
+    return notification->alerts_count + notification->withheld_count - render->data.alerts_count;
+}
+
 /* Keeps the first firing alerts, up to a quarter of the total, and likewise the first resolved
  * ones. Many alerts of one state thus cannot displace a few of the other. Returns false if none was
  * removed. */
@@ -146,6 +152,12 @@ static void hide_template_error(struct err *err)
     err_set(err, err->code, "%.*s: the secret value cannot be rendered", STR_ARG(position));
 }
 
+static void record_too_large(struct send_attempt *attempt, size_t refused_bytes)
+{
+    send_record_fault(attempt, CONTENT_TOO_LARGE,
+                      "the message is too large: it reaches the limit of %zu bytes", refused_bytes);
+}
+
 /* The flags of render_template(). */
 enum { RENDER_HTML = 1, RENDER_REQUIRED = 2 };
 
@@ -162,7 +174,7 @@ static struct str render_template(struct send_render *render, struct str text, u
 
     const bool html = flags & RENDER_HTML;
     const bool is_optional = render->attempt->is_substitute && !(flags & RENDER_REQUIRED);
-    struct buf b = { 0 };
+    struct buf b = { .limit_bytes = render->refused_bytes };
     struct render_data data = render->data;
     struct template_run run = { .data = render_data_value(&data),
                                 .now = render->attempt->now,
@@ -174,6 +186,11 @@ static struct str render_template(struct send_render *render, struct str text, u
     for (;;) {
         render->failed = !(html ? template_render_html : template_render_text)(
             render->attempt->renderer, &run, text, &b, &render->err);
+        if (b.overflow) {
+            record_too_large(render->attempt, render->refused_bytes);
+            render->failed = false;
+            return arena_str_take(render->attempt->arena, &b);
+        }
         if (render->failed && is_secret(render->attempt, text))
             hide_template_error(&render->err);
         if (!render->failed || render->err.code != ERR_LIMIT ||
@@ -276,6 +293,8 @@ const struct message *send_styled_message(struct send_render *render)
         render_data_from(attempt->arena, attempt->notification, /*alerts_max=*/0,
                          attempt->env->local_zone, &data);
     data.ack_link = render->data.ack_link;
+    data.substitute_reason = render->data.substitute_reason;
+    data.disclosure = render->data.disclosure;
     attempt->message = message_build(attempt->arena, &data);
     return attempt->message;
 }
@@ -641,13 +660,12 @@ enum send_outcome send_hook_step(struct send_attempt *attempt, const struct send
     struct send_render render;
     struct str url = hook->url;
     send_render_init(&render, attempt, /*alerts_max=*/0);
+    render.refused_bytes = attempt->may_substitute ? hook->refused_bytes : 0;
     struct str body = hook->build_body(attempt, &render);
     if (render.failed)
         return send_template_failed(why, &render, /*prefix=*/"");
     if (hook->refused_bytes > 0 && body.n >= hook->refused_bytes)
-        send_record_fault(attempt, CONTENT_TOO_LARGE,
-                          "the message is too large: it has %zu bytes, and the limit is %zu",
-                          body.n, hook->refused_bytes);
+        record_too_large(attempt, hook->refused_bytes);
 
     if (!send_secret(attempt, &url, hook->url_file, /*trim=*/true, "read webhook_url_file", why))
         return SEND_FAIL;

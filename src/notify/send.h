@@ -31,6 +31,7 @@ struct send_render {
     struct render_data data;
     struct template_hooks hooks;
     size_t bytes_left;
+    size_t refused_bytes; /* If not 0, a text of this size causes a substitute, so it is cut. */
     size_t
         yaml_bytes_max; /* send_tree_json() leaves a longer text as a string, unless it is JSON. */
     bool failed;
@@ -46,6 +47,9 @@ void send_record_template_error(struct send_attempt *attempt, struct str field,
  * The integration continues as if there were no substitute, and the driver decides. */
 void send_record_fault(struct send_attempt *attempt, enum content_fault fault, const char *fmt, ...)
     PRINTF_LIKE(3, 4);
+
+/* Returns how many alerts of the group max_alerts has left out of the data. */
+size_t send_truncated_count(const struct send_render *render);
 
 /* Prepares render for the first alerts_max alerts of the notification, or all if it is 0. */
 void send_render_init(struct send_render *render, struct send_attempt *attempt, size_t alerts_max);

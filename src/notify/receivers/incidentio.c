@@ -143,7 +143,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     if (render.failed)
         return send_template_failed(why, &render, "failed to render metadata templates: ");
 
-    size_t truncated = attempt->notification->alerts_count - render.data.alerts_count;
+    size_t truncated = send_truncated_count(&render);
     struct str body = send_data_body(&render, PAYLOAD_VERSION, truncated, metadata);
     if (body.n > BODY_BYTES_MAX) {
         log_warn("Notification exceeds the size limit of incident.io, sending only the first alert",

@@ -210,10 +210,8 @@ static bool build_body(struct send_render *render, const struct webhook_config *
         return true;
     }
     if (!config->payload) {
-        *body =
-            send_data_body(render, PAYLOAD_VERSION,
-                           render->attempt->notification->alerts_count - render->data.alerts_count,
-                           /*metadata=*/(struct labels){ 0 });
+        *body = send_data_body(render, PAYLOAD_VERSION, send_truncated_count(render),
+                               /*metadata=*/(struct labels){ 0 });
         return true;
     }
 

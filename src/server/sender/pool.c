@@ -41,6 +41,7 @@ struct job {
     struct test_report *report;
     struct task task;
     TAILQ_ENTRY(job) link; /* In the unsent list of its slot. */
+    size_t needed_count;   /* See notify_io_needed_alerts(). */
     size_t passed_count;   /* How many of its alerts the process of its slot holds for it. */
     bool is_sent, is_cancelled;
 
@@ -155,7 +156,7 @@ static bool pass_alerts(struct sender_pool *pool, struct job *job)
     struct channel *channel = child_channel(sender->child);
     sender->idle_ticks = 0;
 
-    for (; job->passed_count < notification->alerts_count; job->passed_count++) {
+    for (; job->passed_count < job->needed_count; job->passed_count++) {
         if (channel_queued_bytes(channel) > QUEUED_BYTES_MAX)
             return false;
         const struct alert *alert = notification_visit(notification, job->passed_count);
@@ -265,8 +266,14 @@ void sender_pool_submit(struct sender_pool *pool, const struct notify_attempt *a
     const struct sender_config config = pool->options.config(attempt->receivers);
     job->task.integration = notify_io_integration_key(attempt) + config.id;
     job->task.delivery = str_hash(attempt->notification->group_key, job->task.integration);
-    job->task.render_bytes = (int64_t)notify_io_estimate_bytes(attempt->notification);
+    job->needed_count =
+        report ? attempt->notification->alerts_count : notify_io_needed_alerts(attempt);
+    job->task.render_bytes =
+        (int64_t)notify_io_estimate_bytes(attempt->notification, job->needed_count);
     job->task.is_first = attempt->notification->reason == NOTIFY_REASON_FIRST;
+    if (job->task.is_first && attempt->notification->alerts_count > 0)
+        job->task.topic = str_hash(
+            alert_label_value(attempt->notification->alerts[0].alert, STR("alertname")), 0);
     job->task.is_test = report != NULL;
     pool->scheduler.process_bytes = (int64_t)policy_sender_bytes(config.files.n);
     scheduler_add(&pool->scheduler, loop_now(pool->options.loop), &job->task);
@@ -316,6 +323,7 @@ static void send_job(struct sender_pool *pool, struct job *job)
         .number = attempt->number,
         .recipients = attempt->recipients,
         .notification = attempt->notification,
+        .passed_count = job->passed_count,
     };
     if (job->report)
         request.purpose = job->report->preview ? SENDER_PREVIEW : SENDER_TEST;

@@ -59,6 +59,7 @@ enum {
     NOTIFICATION_VALUE,
     NOTIFICATION_NONCE,
     NOTIFICATION_ACK_LINK,
+    NOTIFICATION_WITHHELD,
     NOTIFICATION_FIELDS
 };
 enum {
@@ -253,9 +254,10 @@ struct alert *sender_alert_read(struct alert_schema_table *schemas, struct arena
     return alert_new(schemas, &spec);
 }
 
-static void write_alerts(struct buf *out, const struct notification *notification)
+static void write_alerts(struct buf *out, const struct notification *notification, size_t count)
 {
-    for (size_t i = 0; i < notification->alerts_count; i++) {
+    pb_write_u64(out, NOTIFICATION_WITHHELD, notification->alerts_count - count);
+    for (size_t i = 0; i < count; i++) {
         const struct notification_alert *item = &notification->alerts[i];
         const size_t mark = pb_begin(out, NOTIFICATION_ITEM);
         sender_id_write(out, (uintptr_t)item->alert);
@@ -341,14 +343,15 @@ static struct notification_origin read_origin(struct arena *arena, struct str me
     return origin;
 }
 
-static void write_notification(struct buf *out, const struct notification *notification)
+static void write_notification(struct buf *out, const struct notification *notification,
+                               size_t alerts_count)
 {
     const size_t mark = pb_begin(out, REQUEST_NOTIFICATION);
     pb_write_str(out, NOTIFICATION_RECEIVER, notification->receiver);
     pb_write_str(out, NOTIFICATION_GROUP_KEY, notification->group_key);
     write_labels(out, NOTIFICATION_GROUP_LABELS, notification->group_labels);
     write_labels(out, NOTIFICATION_ROUTE_LABELS, notification->route_labels);
-    write_alerts(out, notification);
+    write_alerts(out, notification, alerts_count);
     pb_write_u64(out, NOTIFICATION_REASON, notification->reason);
     write_origin(out, &notification->origin);
     pb_write_str(out, NOTIFICATION_EXTERNAL_URL, notification->external_url);
@@ -374,6 +377,7 @@ static struct notification *read_notification(struct str message, const struct m
     notification->route_labels =
         read_labels(arena, arena_str(arena, fields[NOTIFICATION_ROUTE_LABELS].bytes));
     read_alerts(message, alerts, notification);
+    notification->withheld_count = pb_u64(&fields[NOTIFICATION_WITHHELD]);
     notification->reason = (enum notify_reason)pb_u64(&fields[NOTIFICATION_REASON]);
     notification->origin = read_origin(arena, fields[NOTIFICATION_ORIGIN].bytes);
     notification->external_url = arena_str(arena, fields[NOTIFICATION_EXTERNAL_URL].bytes);
@@ -397,7 +401,7 @@ void sender_request_write(struct buf *out, const struct sender_request *request)
     pb_write_u64(out, REQUEST_PURPOSE, request->purpose);
     pb_write_bool(out, REQUEST_SKIPS_REFUSED, request->recipients.skips_refused);
     pb_write_str(out, REQUEST_REACHED_RECIPIENTS, request->recipients.reached);
-    write_notification(out, request->notification);
+    write_notification(out, request->notification, request->passed_count);
 }
 
 struct sender_request sender_request_read(struct str message, const struct map64 *alerts)

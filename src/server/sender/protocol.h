@@ -69,6 +69,7 @@ struct sender_request {
     struct notify_recipients recipients;
     enum sender_purpose purpose;
     struct notification *notification;
+    size_t passed_count; /* The writer includes only this many of its alerts. */
 };
 
 /* `alerts` maps the IDs of all alerts of the request to their values. The caller of the reader must
