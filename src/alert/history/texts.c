@@ -100,7 +100,7 @@ static uint32_t key_of_alert(fingerprint fp)
 /* ---- Selecting annotations ---- */
 
 /* Returns true for the annotations that messages and the web UI show as the text or as links. */
-static bool is_kept(struct str name)
+static bool is_preferred(struct str name)
 {
     static const struct str names[] = { STR_INIT("summary"), STR_INIT("description"),
                                         STR_INIT("message"), STR_INIT("title") };
@@ -127,6 +127,49 @@ static struct str limit_value(struct arena *arena, struct str value)
     while (length > 0 && (value.p[length] & 0xC0) == 0x80) /* Inside a UTF-8 sequence. */
         length--;
     return arena_printf(arena, "%.*s%.*s", (int)length, value.p, STR_ARG(ellipsis));
+}
+
+/* The annotations that a text keeps, in any order. */
+struct selection {
+    struct label pairs[HISTORY_TEXT_ANNOTATIONS_MAX];
+    size_t count, bytes;
+    uint32_t omitted_count;
+};
+
+static void select_pair(struct selection *selection, struct arena *arena, struct label pair)
+{
+    if (pair.value.n == 0)
+        return;
+    pair.value = limit_value(arena, pair.value);
+    const size_t bytes = selection->bytes + pair.name.n + pair.value.n;
+    if (pair.value.n == 0 || bytes > HISTORY_TEXT_BYTES_MAX ||
+        selection->count == ARRAY_LEN(selection->pairs)) {
+        selection->omitted_count++;
+        return;
+    }
+    selection->pairs[selection->count++] = pair;
+    selection->bytes = bytes;
+}
+
+/* Fills the selection, and returns its annotations in the order of their names. */
+static struct labels select_annotations(struct selection *selection, struct arena *arena,
+                                        struct labels all)
+{
+    selection->count = selection->bytes = selection->omitted_count = 0;
+    for (size_t i = 0; i < all.n; i++)
+        select_pair(selection, arena, all.v[i]);
+    if (selection->omitted_count == 0)
+        return (struct labels){ selection->pairs, selection->count };
+
+    /* Going backwards keeps `summary` in preference to a long list of dashboards. */
+    selection->count = selection->bytes = selection->omitted_count = 0;
+    for (size_t i = all.n; i-- > 0;)
+        if (is_preferred(all.v[i].name))
+            select_pair(selection, arena, all.v[i]);
+    for (size_t i = 0; i < all.n; i++)
+        if (!is_preferred(all.v[i].name))
+            select_pair(selection, arena, all.v[i]);
+    return labels_normalize(selection->pairs, selection->count);
 }
 
 /* ---- Encoding ---- */
@@ -156,6 +199,11 @@ static void encode(struct buf *list, struct map64 *values, const struct history_
         uvarint_write(list, text->annotations.v[i].name.n);
         buf_str(list, text->annotations.v[i].name);
         write_value(list, values, text->annotations.v[i].value);
+    }
+    if (text->omitted_count) {
+        uvarint_write(list, sizeof text->omitted_count);
+        buf_be32(list, text->omitted_count);
+        write_value(list, values, STR_EMPTY);
     }
 }
 
@@ -209,19 +257,27 @@ bool history_text_read(struct history_text_reader *reader, const struct history_
 
     struct label pairs[HISTORY_TEXT_ANNOTATIONS_MAX];
     size_t count = 0;
-    while (rest.n && count < ARRAY_LEN(pairs)) {
-        if (!uvarint_take_str(&rest, &pairs[count].name) || pairs[count].name.n > NAME_BYTES_MAX ||
-            !take_value(reader, &rest, &pairs[count].value, &text->is_partial))
+    while (rest.n) {
+        struct label pair;
+        bool is_lost = false;
+        if (!uvarint_take_str(&rest, &pair.name) ||
+            !take_value(reader, &rest, &pair.value, &is_lost) ||
+            (pair.value.n && count == ARRAY_LEN(pairs)))
             return false;
-        if (pairs[count].value.n)
-            count++;
+
+        /* Only the count of the omitted annotations is written with an empty value. */
+        text->is_partial |= is_lost;
+        if (pair.value.n)
+            pairs[count++] = pair;
+        else if (!is_lost && pair.name.n == sizeof text->omitted_count)
+            text->omitted_count = get_be32(pair.name.p);
     }
 
     struct label *annotations = arena_alloc_array(&reader->arena, count, sizeof *annotations);
     for (size_t i = 0; i < count; i++)
         annotations[i] = pairs[i];
     text->annotations = (struct labels){ annotations, count };
-    return rest.n == 0;
+    return true;
 }
 
 /* ---- Blocks ---- */
@@ -323,23 +379,15 @@ static void append(struct history_texts *texts, wall_ms at, const struct history
 
 void history_texts_add(struct history_texts *texts, wall_ms at, const struct history_text *text)
 {
-    struct label pairs[HISTORY_TEXT_ANNOTATIONS_MAX];
+    struct selection selection;
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
 
-    /* Going backwards keeps `summary` in preference to a long list of dashboards. */
-    size_t first = ARRAY_LEN(pairs);
-    for (size_t i = text->annotations.n; i > 0 && first > 0; i--) {
-        const struct label pair = text->annotations.v[i - 1];
-        const struct str value = is_kept(pair.name) ? limit_value(&arena, pair.value) : STR_EMPTY;
-        if (value.n)
-            pairs[--first] = (struct label){ pair.name, value };
-    }
-
     struct history_text kept = *text;
-    kept.annotations = (struct labels){ pairs + first, ARRAY_LEN(pairs) - first };
+    kept.annotations = select_annotations(&selection, &arena, text->annotations);
+    kept.omitted_count += selection.omitted_count;
     kept.generator_url = limit_value(&arena, text->generator_url);
-    if (kept.annotations.n || kept.generator_url.n)
+    if (kept.annotations.n || kept.omitted_count || kept.generator_url.n)
         append(texts, at, &kept);
     arena_deinit(&arena);
 }

@@ -13,13 +13,18 @@
 #include "alert/history/history.h"
 #include "base/map.h"
 
-enum { HISTORY_TEXT_ANNOTATIONS_MAX = 8, HISTORY_TEXT_VALUE_BYTES_MAX = 4096 };
+enum {
+    HISTORY_TEXT_ANNOTATIONS_MAX = 256,
+    HISTORY_TEXT_VALUE_BYTES_MAX = 4096,
+    HISTORY_TEXT_BYTES_MAX = 32 << 10, /* The names and values of all annotations. */
+};
 
 struct history_text {
     fingerprint fp;
     wall_ms incident_at; /* A time within the incident, which identifies it. */
     wall_ms captured_at; /* The alert had the text at this time. */
     struct labels annotations;
+    uint32_t omitted_count; /* The annotations that did not fit. */
     struct str generator_url;
     bool is_partial; /* Values that it shared with a damaged text are missing. */
 };
@@ -45,9 +50,9 @@ void history_texts_free(struct history_texts *texts);
 /* Sets --history.retention. Until then, no text is renewed. */
 void history_texts_set_retention(struct history_texts *texts, int64_t retention_ms);
 
-/* Stores a copy of a text as of the time `at`. Only the annotations that describe the problem or
- * name a runbook or a dashboard are kept. A value over the limit is shortened, or omitted if it is
- * a URL. Nothing is stored if neither an annotation nor a generator URL is left. */
+/* Stores a copy of a text as of the time `at`. A value over the limit is shortened, or omitted if
+ * it is a URL. If not all annotations fit, those that describe the problem or name a runbook or a
+ * dashboard come first. An empty text is not stored. */
 void history_texts_add(struct history_texts *texts, wall_ms at, const struct history_text *text);
 
 /* Returns true if a text of the alert may have been stored since a time. It reads no block. */

@@ -441,6 +441,8 @@ void api_write_text(struct json_writer *w, const struct history_text_query *reco
         return;
     }
     api_write_labels(w, STR("annotations"), text.annotations);
+    if (text.omitted_count)
+        jw_kv_u64(w, STR("annotationsOmitted"), text.omitted_count);
     if (text.generator_url.n)
         jw_kv(w, STR("generatorURL"), text.generator_url);
 }

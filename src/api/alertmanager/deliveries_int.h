@@ -96,8 +96,8 @@ void api_write_incident(struct json_writer *w, const struct incident_record *rec
                         const struct last_attempt *attempts);
 
 /* Writes the members `annotations` and `generatorURL` for an incident. They come from `recorded` if
- * that has found a text, which adds `capturedAt`, and otherwise from the alert. If that is NULL
- * too, nothing is written. */
+ * that has found a text, which adds `capturedAt` and `annotationsOmitted`, and otherwise from the
+ * alert. If that is NULL too, nothing is written. */
 void api_write_text(struct json_writer *w, const struct history_text_query *recorded,
                     const struct alert *alert, struct arena *arena);
 

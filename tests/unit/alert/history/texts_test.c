@@ -105,7 +105,7 @@ static void equal_values_are_stored_once_and_survive_a_restart(void **state)
     history_free(restarted);
 }
 
-static void only_known_annotations_are_kept_within_the_limit(void **state)
+static void all_annotations_are_kept_within_the_limit_of_a_value(void **state)
 {
     (void)state;
     struct buf text = { 0 }, url = { 0 };
@@ -116,18 +116,53 @@ static void only_known_annotations_are_kept_within_the_limit(void **state)
     }
     const struct label pairs[] = { { STR("Dashboard"), STR("https://graphs.example/") },
                                    { STR("description"), buf_view(&text) },
-                                   { STR("password"), STR("secret") },
+                                   { STR("owner"), STR("shop") },
                                    { STR("runbook_url"), buf_view(&url) } };
     add_annotations(1, START, (struct labels){ pairs, ARRAY_LEN(pairs) });
 
-    const struct labels kept =
-        find(history, (struct history_text_query){ .fp = 1 }).text.annotations;
-    assert_int_equal(kept.n, 2);
+    const struct history_text found = find(history, (struct history_text_query){ .fp = 1 }).text;
+    const struct labels kept = found.annotations;
+    assert_int_equal(kept.n, 3);
+    assert_int_equal(found.omitted_count, 1);
+    assert_str(kept.v[2].value, "shop");
     assert_str(kept.v[0].value, "https://graphs.example/");
     assert_in_range(kept.v[1].value.n, 4090, 4096);
     assert_true(utf8_valid(kept.v[1].value) && str_ends(kept.v[1].value, STR("\xE2\x80\xA6")));
     buf_deinit(&text);
     buf_deinit(&url);
+}
+
+/* Of 300 annotations, either the number or the size exceeds the limit: 32 KiB hold the summary and
+ * 32 others with 1,000 bytes each. The count survives a restart and the copy by a peer. */
+static void text_that_is_too_large_keeps_the_usual_annotations(void **state)
+{
+    (void)state;
+    static const struct {
+        int value_bytes;
+        size_t kept_count;
+    } cases[] = { { 1, 256 }, { 996, 33 } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct label pairs[300];
+        for (size_t k = 0; k < ARRAY_LEN(pairs); k++)
+            pairs[k] = (struct label){ arena_printf(&arena, "a%03zu", k),
+                                       arena_printf(&arena, "%0*d", cases[i].value_bytes, 0) };
+        pairs[299] = (struct label){ STR("summary"), STR("Slow") };
+        const struct history_text_query query = { .fp = i + 1 };
+        add_annotations(query.fp, START, (struct labels){ pairs, ARRAY_LEN(pairs) });
+
+        struct history *restarted = new_history(BYTES_MAX), *peer = new_history(BYTES_MAX);
+        const struct str file = drain_texts(history);
+        assert_int_equal(history_restore(restarted, file), file.n);
+        const struct history_text restored = find(restarted, query).text;
+        history_texts_add(history_texts_of(peer), START, &restored);
+
+        const struct history_text text = find(peer, query).text;
+        assert_int_equal(text.annotations.n, cases[i].kept_count);
+        assert_int_equal(text.omitted_count, ARRAY_LEN(pairs) - cases[i].kept_count);
+        assert_str(labels_get(text.annotations, STR("summary")), "Slow");
+        history_free(restarted);
+        history_free(peer);
+    }
 }
 
 /* The texts arrive out of order, as on a replica that fetches the older ones from a peer. */
@@ -352,7 +387,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(equal_values_are_stored_once_and_survive_a_restart),
-        TEST(only_known_annotations_are_kept_within_the_limit),
+        TEST(all_annotations_are_kept_within_the_limit_of_a_value),
+        TEST(text_that_is_too_large_keeps_the_usual_annotations),
         TEST(query_selects_last_text_before_notification_or_first),
         TEST(texts_yield_to_other_events_in_memory),
         TEST(texts_yield_to_other_events_on_disk),
