@@ -9,11 +9,13 @@
  * response gives the state of the alerting rule and the routes that a new alert would match.
  *
  * The handler fetches the groups, the silences and the history, in which it finds the alerts. With
- * their routes known, it then fetches their records. */
+ * their routes known, it then fetches their records. If several alerts match, it first ranks them
+ * by their records (why_ranking.c), and reads the history again for the worst ones. */
 #include "alert/naming.h"
 #include "api/alertmanager/deliveries_int.h"
 #include "api/alertmanager/events_int.h"
 #include "api/alertmanager/timeline_int.h"
+#include "api/alertmanager/why_ranking_int.h"
 #include "api/rule_state.h"
 #include "api/time_param.h"
 #include "base/minmax.h"
@@ -93,7 +95,10 @@ struct why {
     struct listing listing;
     struct subject subjects[ALERTS_MAX];
     size_t subjects_count;
-    struct map64 matching; /* The fingerprints of all alerts that match. */
+    struct why_match *matches; /* All alerts that match. The firing ones are found first. */
+    size_t matches_capacity;
+    struct map64 matching; /* The set of their fingerprints. */
+    bool is_ranked;        /* The subjects are the worst of several matches. */
     fingerprint wanted_fp; /* A value of 0 selects any matching alert. */
     bool is_new;  /* The filter has all labels of a new alert, and no known one is explained. */
     wall_ms time; /* Incidents that began later are not explained. The default is INT64_MAX. */
@@ -267,8 +272,25 @@ static const struct matcher *unmet_matcher(const struct matchers *filters, struc
     return NULL;
 }
 
-/* Selects up to ALERTS_MAX firing alerts that match the filter. If none matches, derives one
- * subject from the alerting rules or the filter. */
+static void add_match(struct why *why, struct why_match match)
+{
+    ARENA_RESERVE(why->listing.arena, why->matches, why->matches_capacity, why->matching.count + 1);
+    why->matches[why->matching.count] = match;
+    map64_put(&why->matching, match.fp, why);
+    api_hold(why->listing.call, 2 * sizeof(struct map64_slot));
+}
+
+/* An alert that has ended gets its labels from read_firings(). */
+static struct subject subject_of(const struct why *why, struct why_match match)
+{
+    struct subject subject = { .firing = match.firing, .timeline.fp = match.fp };
+    if (match.firing)
+        subject.labels = alert_labels(match.firing->alert, why->listing.arena);
+    return subject;
+}
+
+/* Finds the firing alerts that match the filter, and makes the first one the subject. If none
+ * matches, derives the subject from the alerting rules or the filter. */
 static void find_subjects(const struct api_call *call, struct why *why)
 {
     const struct dispatch_view *view = why->listing.view;
@@ -278,15 +300,13 @@ static void find_subjects(const struct api_call *call, struct why *why)
             !listing_matches(&why->listing, row))
             continue;
 
-        map64_put(&why->matching, row->alert->fp, why);
-        api_hold(call, 2 * sizeof(struct map64_slot));
-        if (why->subjects_count < ALERTS_MAX)
-            why->subjects[why->subjects_count++] =
-                (struct subject){ .firing = row,
-                                  .labels = alert_labels(row->alert, why->listing.arena) };
+        add_match(why, (struct why_match){ row->alert->fp, row });
     }
-    if (why->subjects_count)
+    why->subjects_count = 1;
+    if (why->matching.count) {
+        why->subjects[0] = subject_of(why, why->matches[0]);
         return;
+    }
 
     why->similar_name.word =
         labels_get(api_filter_labels(why->listing.arena, &why->listing.filters), STR("alertname"));
@@ -311,8 +331,9 @@ static void find_subjects(const struct api_call *call, struct why *why)
                                                               &why->listing.filters) };
     if (!rule.is_active)
         why->unmet = unmet_matcher(&why->listing.filters, rule.labels);
-    why->subjects[why->subjects_count++] =
-        (struct subject){ .labels = rule.labels, .rule_state = rule.description };
+    why->subjects[0] = (struct subject){ .labels = rule.labels,
+                                         .rule_state = rule.description,
+                                         .timeline.fp = why->wanted_fp };
 }
 
 /* Prepares the lookups of the alert's group and notification log entries on one route. */
@@ -379,20 +400,22 @@ static void adopt_resolved_alert(struct why *why, struct subject *subject,
     }
 }
 
-/* Counts the alert of an event if it is a further match, and explains it if there is room. The
- * first match replaces the subject that find_subjects() has derived. */
+/* Counts the alert of an event if it is a further match. The first match replaces the subject that
+ * find_subjects() has derived. After the ranking, it completes the subjects that have ended. */
 static void add_resolved_match(struct why *why, const struct history_event *event)
 {
     const fingerprint fp = labels_fingerprint(event->labels);
-    if ((why->wanted_fp && why->wanted_fp != fp) || map64_get(&why->matching, fp) ||
+    for (size_t i = 0; why->is_ranked && i < why->subjects_count; i++)
+        if (why->subjects[i].timeline.fp == fp && why->subjects[i].labels.n == 0)
+            adopt_resolved_alert(why, &why->subjects[i], event);
+
+    if (why->is_ranked || (why->wanted_fp && why->wanted_fp != fp) ||
+        map64_get(&why->matching, fp) ||
         !api_matches(why->listing.call, &why->listing.filters, event->labels))
         return;
-    if (why->matching.count < ALERTS_MAX) {
-        adopt_resolved_alert(why, &why->subjects[why->matching.count], event);
-        why->subjects_count = why->matching.count + 1;
-    }
-    map64_put(&why->matching, fp, why);
-    api_hold(why->listing.call, 2 * sizeof(struct map64_slot));
+    if (why->matching.count == 0)
+        adopt_resolved_alert(why, &why->subjects[0], event);
+    add_match(why, (struct why_match){ .fp = fp });
 }
 
 /* Finds the resolved alerts that match, and the last firing of each subject. */
@@ -400,10 +423,14 @@ static void read_firings(struct why *why, struct history_view *history)
 {
     const struct str name =
         labels_get(api_filter_labels(why->listing.arena, &why->listing.filters), STR("alertname"));
-    if (why->wanted_fp)
+    if (why->is_ranked) {
+        for (size_t i = 0; i < why->subjects_count; i++)
+            history_view_select_alert(history, why->subjects[i].timeline.fp);
+    } else if (why->wanted_fp) {
         history_view_select_alert(history, why->wanted_fp);
-    else if (name.n)
+    } else if (name.n) {
         history_view_select_name(history, name);
+    }
 
     /* A subject that is derived from a rule need not match the filters. */
     struct history_needs needs = { .kinds = ~HISTORY_KIND_BIT(HISTORY_OUTCOME) };
@@ -561,7 +588,22 @@ static void describe_results(const struct subject *subject, enum progress progre
     }
 }
 
-/* States who was notified of the incident first, or why nobody was. */
+/* Writes a sentence for each step, fallback or member that had an attempt, except for `said`. */
+static void describe_derived_outcomes(const struct incident_record *record,
+                                      const struct destination_name *said, struct buf *text)
+{
+    for (size_t i = 0; record && i < record->deliveries_count; i++) {
+        const struct incident_delivery *delivery = &record->deliveries[i];
+        if (delivery->to->derivation.n == 0 || delivery->reason < REASON_FAILED ||
+            (said && destination_eq(delivery->to, said)))
+            continue;
+        timeline_append_destination(text, delivery->to);
+        timeline_append_outcome(text, record, delivery);
+        buf_c(text, ". ");
+    }
+}
+
+/* States who was notified of the incident first, or why nobody was, and how it escalated. */
 static void describe_outcome(const struct subject *subject, struct buf *text)
 {
     const struct incident_record *record = subject->timeline.record;
@@ -586,6 +628,7 @@ static void describe_outcome(const struct subject *subject, struct buf *text)
         incident_write_reason(text, record, &first);
     }
     buf_c(text, ". ");
+    describe_derived_outcomes(record, first.to, text);
     if (subject->timeline.muted_by.n == 0)
         return;
     buf_printf(text, "The alert was muted %.*s", STR_ARG(subject->timeline.muted_by));
@@ -1024,6 +1067,8 @@ static void write_subject(struct why *why, struct subject *subject, struct json_
     jw_kv(out, STR("summary"), str_trim(buf_view(&text)));
     buf_reset(&text);
     api_write_labels(out, STR("labels"), subject->labels);
+    if (why->matching.count > why->subjects_count)
+        jw_kv_u64(out, STR("matchesTotal"), why->matching.count);
 
     /* The annotations in the store belong to the alert's last incident. */
     const struct dispatch_alert_row *row = row_of(why->listing.view, subject->timeline.fp);
@@ -1058,15 +1103,6 @@ static void write_subject(struct why *why, struct subject *subject, struct json_
                 is_reachable(why, subject->paths[i].lookup.route))
                 write_rotation(why, subject->paths[i].lookup.route, out, &text);
     write_others(why, subject, out, &text);
-
-    if (why->matching.count > ALERTS_MAX && subject == &why->subjects[ALERTS_MAX - 1]) {
-        buf_printf(&text,
-                   "%zu alerts match, and %d of them are shown; add more matchers, or list all in "
-                   "the history",
-                   why->matching.count, ALERTS_MAX);
-        write_step(out, "more", INFORMATIONAL, &text);
-    }
-
     jw_array_end(out);
     timeline_write(&subject->timeline, out);
     if (!why->is_new)
@@ -1130,6 +1166,45 @@ static void on_deliveries(struct api_op *op)
     api_body_end_tagged(call);
 }
 
+static void on_firing_history(struct api_op *op);
+
+/* Makes the worst matches the subjects. */
+static void on_records_of_matches(struct api_op *op)
+{
+    struct why *why = op->state;
+    if (!api_op_ok(op, 503, why_end))
+        return;
+
+    struct incident_set records;
+    incident_set_init(&records, why->listing.arena);
+    api_read_incidents(op, &why->matching, &records);
+    why_rank_matches(why->matches, why->matching.count, ALERTS_MAX, &records, why->time);
+    incident_set_deinit(&records);
+    history_view_free(op->history);
+    op->history = NULL;
+    op->deliveries = (struct api_deliveries_op){ 0 };
+
+    const struct str rule_state = why->subjects[0].rule_state;
+    why->is_ranked = true;
+    why->subjects_count = min_size(why->matching.count, ALERTS_MAX);
+    for (size_t i = 0; i < why->subjects_count; i++)
+        why->subjects[i] = subject_of(why, why->matches[i]);
+    why->subjects[0].rule_state = rule_state;
+    api_submit(op->user, API_HISTORY, on_firing_history);
+}
+
+static void fetch_records_of_matches(struct why *why, struct api_op *op)
+{
+    uint64_t *alerts = arena_alloc_array(why->listing.arena, why->matching.count, sizeof *alerts);
+    for (size_t i = 0; i < why->matching.count; i++) {
+        const struct why_match *match = &why->matches[i];
+        if (match->firing)
+            alerts[op->deliveries.incident_alerts_count++] = match->firing->alert->nflog_hash;
+    }
+    op->deliveries.incident_alerts = alerts;
+    api_submit(op->user, API_DELIVERIES, on_records_of_matches);
+}
+
 /* Completes the subjects, and then requests their records together with the state of their
  * routes. */
 static void on_firing_history(struct api_op *op)
@@ -1142,6 +1217,10 @@ static void on_firing_history(struct api_op *op)
         read_firings(why, op->history);
     history_view_free(op->history);
     op->history = NULL;
+    if (why->matching.count > 1 && !why->is_ranked) {
+        fetch_records_of_matches(why, op);
+        return;
+    }
     if (!why->subjects[0].firing)
         op->deliveries.new_alert = why->subjects[0].labels;
 
@@ -1153,8 +1232,8 @@ static void on_firing_history(struct api_op *op)
          subject++) {
         subject->timeline.arena = why->listing.arena;
         subject->timeline.labels = subject->labels;
-        subject->timeline.fp =
-            subject->labels.n ? labels_fingerprint(subject->labels) : why->wanted_fp;
+        if (subject->labels.n)
+            subject->timeline.fp = labels_fingerprint(subject->labels);
         map64_put(&why->by_fingerprint, subject->timeline.fp, subject);
         why->alerts[op->deliveries.incident_alerts_count++] = labels_nflog_hash(subject->labels);
         describe_acks(why, acks, subject);

@@ -139,6 +139,9 @@ static void print_text(struct ctl *ctl, const json_t *explanation)
     for (const struct label *other = annotations.v; other < annotations.v + annotations.n; other++)
         if (!str_among(printed, ARRAY_LEN(printed), other->name))
             print_annotation(ctl, arena_str(ctl->arena, other->name).p, other->value);
+    const long long omitted = js_i64(explanation, "annotationsOmitted");
+    if (omitted > 0)
+        buf_printf(&ctl->out, "Annotations that were too large for the history: %lld\n", omitted);
     print_annotation(ctl, "Source", js_str(explanation, "generatorURL"));
     if (js_at(explanation, "incident") && !js_at(explanation, "annotations"))
         buf_c(&ctl->out, "No text of this incident is on record.\n");
@@ -229,6 +232,12 @@ static int run_alert_why(struct ctl *ctl)
         buf_str(&ctl->out, body);
     } else {
         ctl->wraps_output = true;
+        const long long total = js_i64(json_array_get(explanations, 0), "matchesTotal");
+        if (total > 0)
+            buf_printf(&ctl->out,
+                       "%lld alerts match, and %zu are shown, the worst first. Add matchers, or "
+                       "list all with `alert history`.\n",
+                       total, json_array_size(explanations));
         for (size_t i = 0; i < json_array_size(explanations); i++)
             print_explanation(ctl, explanations, json_array_get(explanations, i));
     }
