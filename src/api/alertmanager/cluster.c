@@ -196,13 +196,15 @@ static void write_component(struct json_writer *w, const struct api_op *op, enum
     buf_deinit(&at);
 }
 
-/* Writes the problems of a replica. Returns true if there is at least one. */
+/* Writes the problems of a replica, the worst first, and the rank of that one. Returns true if
+ * there is at least one. */
 static bool write_problems(struct json_writer *w, const struct api_op *op,
                            const struct api_node *node, const struct majority *majority)
 {
     struct arena *arena = op->arena;
     const struct api_peer *peer = find_peer(op, node);
-    bool has_status = is_reporting(node), has_problems = false;
+    const bool has_status = is_reporting(node);
+    static_assert(LOAD_PARTS == 4, "each part needs an entry below");
     const struct str problems[] = {
         absence_problem(node),
         has_status && node->last_seen_age_ms > STATUS_STALE_MS
@@ -214,7 +216,12 @@ static bool write_problems(struct json_writer *w, const struct api_op *op,
                            (unsigned long long)node->failing_integrations)
             : STR_EMPTY,
         has_status && node->safe_mode ? STR("is in safe mode after repeated crashes") : STR_EMPTY,
+        has_status ? node->problem : STR_EMPTY,
         has_status && node->reload_failed ? STR("failed to reload its configuration") : STR_EMPTY,
+        load_problem(op, node, LOAD_PART_ALERTMANAGER),
+        load_problem(op, node, LOAD_PART_PROMETHEUS),
+        load_problem(op, node, LOAD_PART_EXTENSIONS),
+        load_problem(op, node, LOAD_PART_ACCESS),
         has_status && node->config != majority->config ? STR("has a different configuration")
                                                        : STR_EMPTY,
         is_reporting_rules(node) && node->rules != majority->rules ? STR("has different rules")
@@ -223,33 +230,30 @@ static bool write_problems(struct json_writer *w, const struct api_op *op,
             ? STR("adds different external labels to its alerts, which duplicates them; drop the "
                   "replica label in alert_relabel_configs")
             : STR_EMPTY,
+        sharing_problem(op, node),
         has_status && node->silences != majority->silences ? STR("has different silences")
                                                            : STR_EMPTY,
-        sharing_problem(op, node),
         peer && peer->tcp_fallback ? STR("does not respond to UDP, so messages are sent over TCP")
                                    : STR_EMPTY,
         has_status ? clock_problem(arena, node->clock_ms) : STR_EMPTY,
-        has_status ? node->problem : STR_EMPTY,
     };
 
+    size_t rank = 0;
+    while (rank < ARRAY_LEN(problems) && problems[rank].n == 0)
+        rank++;
+    bool has_problems = rank < ARRAY_LEN(problems);
+
     jw_key_array(w, STR("problems"));
-    for (size_t i = 0; i < ARRAY_LEN(problems); i++) {
+    for (size_t i = rank; i < ARRAY_LEN(problems); i++)
         if (problems[i].n)
             jw_str(w, problems[i]);
-        has_problems = has_problems || problems[i].n;
-    }
-    for (enum load_part part = 0; part < LOAD_PARTS; part++) {
-        const struct str problem = load_problem(op, node, part);
-        if (problem.n) {
-            jw_str(w, problem);
-            has_problems = true;
-        }
-    }
     for (size_t i = 0; node->self && i < op->cluster.misconfigurations_count; i++) {
         jw_str(w, arena_printf(arena, "reports: %.*s", STR_ARG(op->cluster.misconfigurations[i])));
         has_problems = true;
     }
     jw_array_end(w);
+    if (has_problems)
+        jw_kv_u64(w, STR("problemRank"), rank);
     return has_problems;
 }
 
