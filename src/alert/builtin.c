@@ -91,6 +91,7 @@ struct state {
     /* For TocsinNotificationsFailing. The first two determine the labels. */
     struct buf receiver;
     bool is_cluster_wide;
+    bool works_again;
     struct builtin_delivery_error error;
 };
 
@@ -338,6 +339,10 @@ static void add_receiver_conditions(struct builtin_alerts *alerts, mono_ms now,
 
         struct state *state = &alerts->states[index];
         state->error = is_undelivered ? receiver->error : receiver->local_error;
+        const bool works_again = is_undelivered && receiver->works_again;
+        if (works_again != state->works_again)
+            alerts->send_at = now;
+        state->works_again = works_again;
         if (is_undelivered)
             conditions[index] =
                 arena_printf(arena,
@@ -464,11 +469,14 @@ static struct str summary_at(const struct builtin_alerts *alerts, size_t index, 
     if (index < BUILTIN_KINDS)
         buf_c(&text, definitions[index].summary);
     else
-        buf_printf(&text, "Notifications to %.*s are failing", STR_ARG(buf_view(&state->receiver)));
+        buf_printf(&text, "Notifications to %.*s %s failing", STR_ARG(buf_view(&state->receiver)),
+                   state->works_again ? "were" : "are");
     if (!state->is_cluster_wide)
         buf_printf(&text, " on %.*s", STR_ARG(alerts->options.replica));
     if (state->error.text[0])
         buf_printf(&text, " (%s)", state->error.text);
+    if (state->works_again)
+        buf_c(&text, ", but the last notification or test succeeded");
     buf_byte(&text, '.');
     return arena_str_take(arena, &text);
 }

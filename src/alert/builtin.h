@@ -78,6 +78,7 @@ struct builtin_failing_receiver {
     /* Until this time, the alert is critical, because no replica has delivered. */
     mono_ms until;
     struct builtin_delivery_error error;
+    bool works_again; /* A notification or a test has succeeded since. */
 
     /* Otherwise it is a warning while there are integrations to which only peers can send. */
     size_t failing_integrations;

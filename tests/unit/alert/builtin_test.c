@@ -424,6 +424,20 @@ static void critical_alert_resolves_when_only_this_replica_fails(void **state)
     assert_contains(summary, "(slack[0]: timeout)");
 }
 
+static void summary_says_at_once_that_a_receiver_works_again(void **state)
+{
+    (void)state;
+    fixture.inputs.failing.n = 1;
+    fixture.inputs.failing.v[0] =
+        (struct builtin_failing_receiver){ .name = STR("pager"), .until.ms = 300000 };
+    run_for_s(2);
+
+    fixture.inputs.failing.v[0].works_again = true;
+    run_for_s(1);
+    assert_str(labels_get(fixture.sent[0].annotations, STR("summary")),
+               "Notifications to pager were failing, but the last notification or test succeeded.");
+}
+
 /* ---- Restarts ---- */
 
 static struct alert_store *new_store(uint64_t process_id)
@@ -669,6 +683,7 @@ int main(void)
         TEST(differing_delivery_fires_after_15_minutes),
         TEST(failing_receiver_has_an_alert_until_its_warning_ends),
         TEST(critical_alert_resolves_when_only_this_replica_fails),
+        TEST(summary_says_at_once_that_a_receiver_works_again),
         TEST(restored_alert_resolves_once_its_condition_is_checked),
         TEST(restored_alert_waits_while_its_condition_is_undecided),
         TEST(restored_alert_about_an_event_fires_until_it_expires),
