@@ -214,7 +214,9 @@ void reporter_destination_attempted(struct destinations *all, struct destination
     struct attempt_times *of_group = times_of(all, group_key, to);
     if (of_group)
         update_times(of_group, attempt);
+    const bool was_failing = reporter_repairs_is_due(to);
     update_times(&to->last, attempt);
+    all->warnings_changed |= all->failing.count > 0 && was_failing != reporter_repairs_is_due(to);
     all->has_unrecorded_settings |= reporter_repairs_needs_record(to);
     if (to->last.sent_at >= to->last.failed_at) {
         to->failing_until = (mono_ms){ 0 };
@@ -355,6 +357,21 @@ void reporter_destination_health_changed(void *arg, struct str name, bool is_fai
     all->warnings_changed = true;
 }
 
+/* Returns true if the receiver has a success, and none of its destinations is failing. */
+static bool works_again(const struct destinations *all, struct str receiver)
+{
+    bool has_success = false;
+    const struct destination *to;
+    for (size_t cursor = 0; (to = map64_next(&all->by_id, &cursor)) != NULL;) {
+        if (!to->is_configured || !str_eq(to->receiver, receiver))
+            continue;
+        if (reporter_repairs_is_due(to))
+            return false;
+        has_success |= to->last.sent_at || to->tested_at;
+    }
+    return has_success;
+}
+
 bool reporter_take_failing_receivers(struct reporter *reporter,
                                      struct builtin_failing_receivers *out)
 {
@@ -368,8 +385,10 @@ bool reporter_take_failing_receivers(struct reporter *reporter,
     for (size_t cursor = 0; (receiver = map_next(&all->failing, &cursor)) != NULL;) {
         const bool has_warning =
             mono_before(reporter->now, receiver->until) || receiver->failing_integrations > 0;
-        if (has_warning && out->n < BUILTIN_RECEIVERS_MAX)
-            out->v[out->n++] = *receiver;
+        if (!has_warning || out->n == BUILTIN_RECEIVERS_MAX)
+            continue;
+        out->v[out->n] = *receiver;
+        out->v[out->n++].works_again = works_again(all, receiver->name);
     }
     return true;
 }

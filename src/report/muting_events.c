@@ -162,6 +162,25 @@ static void check_intervals(struct reporter *reporter)
 
 /* ---- Causes ---- */
 
+/* How the text of a HISTORY_MUTED event begins. Any other one names time intervals. */
+#define SILENCE_CAUSE    "by silence "
+#define INHIBITION_CAUSE "by an inhibition rule, because of "
+
+enum outcome_reason reporter_muting_reason(const struct reporter *reporter, struct str cause,
+                                           wall_ms until)
+{
+    if (str_starts(cause, STR(INHIBITION_CAUSE)))
+        return REASON_INHIBITED;
+    if (!str_starts(cause, STR(SILENCE_CAUSE)))
+        return REASON_TIME_INTERVAL;
+
+    struct str id = str_from(cause, STR(SILENCE_CAUSE).n);
+    const char *end = memchr(id.p, ' ', id.n);
+    id.n = end ? (size_t)(end - id.p) : id.n;
+    const struct silence *silence = silence_store_get(reporter->silences, id);
+    return silence && wire_time_to_ms(silence->ends_at) < until ? REASON_NOT_DUE : REASON_SILENCED;
+}
+
 /* Returns the active silence of an alert that has the lowest ID, or NULL. */
 static const struct silence *first_silence(struct reporter *reporter, struct alert_slot *slot)
 {
@@ -177,7 +196,7 @@ static struct str describe_silence(struct reporter *reporter, const struct silen
 {
     const struct str comment = utf8_prefix(silence->comment, COMMENT_RUNES_MAX);
     buf_reset(&reporter->text);
-    buf_printf(&reporter->text, "by silence %.*s of %.*s", STR_ARG(silence->id),
+    buf_printf(&reporter->text, SILENCE_CAUSE "%.*s of %.*s", STR_ARG(silence->id),
                STR_ARG(silence_author(silence)));
     if (comment.n)
         buf_printf(&reporter->text, ", \"%.*s%s\"", STR_ARG(comment),
@@ -233,7 +252,7 @@ static struct str describe_mute(struct reporter *reporter, struct alert_slot *sl
         ASSERT(by); /* The inhibitor holds a reference. */
         last->source = source;
         buf_reset(&last->text);
-        buf_c(&last->text, "by an inhibition rule, because of ");
+        buf_c(&last->text, INHIBITION_CAUSE);
         buf_str(&last->text, naming_alert_with_severity(arena, alert_labels(by->value, arena)));
     }
     return buf_view(&last->text);

@@ -848,6 +848,60 @@ static bool adopt_event(void *arg, const struct history_event *event)
     return true;
 }
 
+/* Returns true if time intervals mute all routes on which an alert reaches a destination. */
+static bool is_in_interval(const struct reporter *reporter, struct wire_time now,
+                           const struct alert_slot *slot, const struct destination *to)
+{
+    const struct alert_routing routing = dispatch_routing_of(reporter->dispatcher, slot);
+    bool is_routed = false;
+    for (size_t i = 0; routing.set && i < routing.set->n_all; i++) {
+        const struct route *route = route_tree_at(reporter->config->routes, routing.set->v[i]);
+        if (!str_eq(route->receiver, to->receiver))
+            continue;
+        if (notify_schedule_at(route_schedule(route), now, /*arena=*/NULL, /*names=*/NULL) ==
+            SCHEDULE_OPEN)
+            return false;
+        is_routed = true;
+    }
+    return is_routed;
+}
+
+/* Restores the muting of an incident that has ended during the downtime. Its record has that only
+ * from its end on, and no flush may find it again. */
+static void adopt_muting(struct reporter *reporter, const struct history_event *event)
+{
+    const struct alert_slot *slot =
+        alert_store_get(reporter->alerts, labels_fingerprint(event->labels));
+    if (!slot || wire_time_cmp(slot->ends_at, reporter->wall) > 0)
+        return;
+    struct incident_record *record = record_at(reporter, slot->value->nflog_hash, event->at);
+    enum outcome_reason reason = REASON_NOT_DUE;
+    if (event->kind == HISTORY_MUTED)
+        reason = reporter_muting_reason(reporter, event->text, wire_time_to_ms(slot->ends_at));
+
+    /* Each event replaces the finding of the previous one. */
+    for (size_t i = 0; record && i < record->deliveries_count; i++) {
+        struct incident_delivery *delivery = &record->deliveries[i];
+        const bool was_muted =
+            delivery->reason >= REASON_TIME_INTERVAL && delivery->reason <= REASON_SILENCED;
+        if (!was_muted && delivery->reason != REASON_NO_FLUSH)
+            continue;
+        const bool is_muted =
+            reason == REASON_TIME_INTERVAL
+                ? is_in_interval(reporter, slot->ends_at, slot, destination_of(delivery))
+                : reason != REASON_NOT_DUE;
+        delivery->reason = is_muted ? reason : REASON_NO_FLUSH;
+    }
+}
+
+/* Applies an event from the disk. */
+static bool restore_event(void *arg, const struct history_event *event)
+{
+    if (event->kind == HISTORY_MUTED || event->kind == HISTORY_UNMUTED)
+        adopt_muting(arg, event);
+    return adopt_event(arg, event);
+}
+
 void reporter_outcomes_start(struct reporter *reporter)
 {
     struct outcomes *outcomes = &reporter->outcomes;
@@ -871,7 +925,7 @@ void reporter_outcomes_loaded(struct reporter *reporter)
 
     if (reporter->history) {
         struct history_view *view = history_view(reporter->history);
-        history_view_visit(view, adopt_event, reporter);
+        history_view_visit(view, restore_event, reporter);
         history_view_free(view);
         history_on_merge(reporter->history, adopt_event, reporter);
     }
@@ -915,24 +969,6 @@ void reporter_outcomes_of_group(const struct reporter *reporter, const struct ob
         ARENA_RESERVE(arena, out->alerts, capacity, out->alerts_count + 1);
         out->alerts[out->alerts_count++] = (struct alert_evidence){ record->fp, delivery->reason };
     }
-}
-
-/* Returns true if time intervals mute all routes on which an alert reaches a destination. */
-static bool is_in_interval(const struct reporter *reporter, struct wire_time now,
-                           const struct alert_slot *slot, const struct destination *to)
-{
-    const struct alert_routing routing = dispatch_routing_of(reporter->dispatcher, slot);
-    bool is_routed = false;
-    for (size_t i = 0; routing.set && i < routing.set->n_all; i++) {
-        const struct route *route = route_tree_at(reporter->config->routes, routing.set->v[i]);
-        if (!str_eq(route->receiver, to->receiver))
-            continue;
-        if (notify_schedule_at(route_schedule(route), now, /*arena=*/NULL, /*names=*/NULL) ==
-            SCHEDULE_OPEN)
-            return false;
-        is_routed = true;
-    }
-    return is_routed;
 }
 
 /* Ends the wait for a delivery that has failed, or whose evidence a restart has lost, if the alert

@@ -26,7 +26,15 @@ void reporter_note_test(struct reporter *reporter, struct str result, wall_ms at
         buf_reset(&to->test_error);
         buf_str(&to->test_error, str_trim(rest));
         all->has_unrecorded_settings |= reporter_repairs_needs_record(to);
+        all->warnings_changed = true;
     }
+}
+
+bool reporter_repairs_is_due(const struct destination *to)
+{
+    if (to->tested_at > max_i64(to->last.sent_at, to->last.failed_at))
+        return to->test_error.n > 0;
+    return to->last.failed_at > to->last.sent_at;
 }
 
 bool reporter_repairs_needs_record(const struct destination *to)

@@ -174,6 +174,11 @@ void reporter_muting_deinit(struct reporter *reporter);
 void reporter_muting_mark(struct reporter *reporter, const struct alert_slot *slot);
 void reporter_muting_mark_all(struct reporter *reporter);
 
+/* Returns the evidence in the text of a HISTORY_MUTED event. That is REASON_NOT_DUE for a silence
+ * that is known to have ended before `until`. */
+enum outcome_reason reporter_muting_reason(const struct reporter *reporter, struct str cause,
+                                           wall_ms until);
+
 /* Records a slice of the changes of muting, if that is due. */
 void reporter_muting_step(struct reporter *reporter);
 mono_ms reporter_muting_deadline(const struct reporter *reporter);
@@ -182,6 +187,9 @@ mono_ms reporter_muting_deadline(const struct reporter *reporter);
 
 /* Returns true if the history lacks the settings of a destination, and needs them. */
 bool reporter_repairs_needs_record(const struct destination *to);
+
+/* Returns true if neither a notification nor a test has succeeded since the last failure. */
+bool reporter_repairs_is_due(const struct destination *to);
 
 /* Applies a HISTORY_SETTINGS event of this replica. */
 void reporter_repairs_adopt_settings(struct reporter *reporter, const struct history_event *event);

@@ -3,6 +3,9 @@
 import datetime
 import http.server
 import json
+import os
+import pathlib
+import struct
 import threading
 import time
 
@@ -17,8 +20,12 @@ from harness.base import (
     call,
     get_json,
     post_alerts,
+    post_silence,
+    preload_library,
     run,
     samples,
+    scratch,
+    silence,
     wait_for,
 )
 
@@ -283,3 +290,54 @@ def test_missed_incident_is_dated_from_its_first_report():
     [incident] = get_json(server.port, "/api/v2/tocsin/history?outcome=missed,unknown")["incidents"]
     began_at = datetime.datetime.fromisoformat(incident["beganAt"]).timestamp()
     assert began_at > second_report_at - 0.01, incident  # The API rounds to milliseconds.
+
+
+def test_muted_incident_that_ends_during_a_long_downtime_stays_muted():
+    """The server is killed, and returns 12 hours later. Outlasts has fired beyond its silence, and
+    Unmuted has lost its silence before, so either may have been missed."""
+    skew = pathlib.Path(scratch(), "skew")
+    skew.write_bytes(struct.pack("q", 0))
+    config = """
+route:
+  receiver: pager
+  group_wait: 1h
+  routes: [{matchers: [alertname=Night], mute_time_intervals: [always]}]
+receivers: [{name: pager, webhook_configs: [{url: "http://127.0.0.1:1"}]}]
+inhibit_rules: [{source_matchers: [alertname=Silenced], target_matchers: [alertname=Inhibited]}]
+time_intervals: [{name: always, time_intervals: [{}]}]
+"""
+    env = {"LD_PRELOAD": preload_library("skewed_clock"), "SKEW_FILE": str(skew)}
+    env["ASAN_OPTIONS"] = os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"
+    server = Server(config, env=env)
+    ids = [
+        post_silence(server.port, silence({"alertname": n}))
+        for n in ("Silenced", "Outlasts", "Unmuted")
+    ]
+    post([server], "Silenced", "Inhibited", "Night", "Unmuted", ends=time.time() + 300)
+    post([server], "Outlasts", ends=time.time() + 7200)
+
+    stored = lambda: pathlib.Path(server.storage, "history").read_bytes()
+    wait_for(
+        "the mutings", lambda: stored().count(b"by silence") == 3 and b"inhibition" in stored()
+    )
+    assert call(server.port, "DELETE", "/api/v2/silence/" + ids[2]).status == 200
+    wait_for("the end of one", lambda: stored().count(b"\x09alertname\x07Unmuted") == 3)
+    post_silence(server.port, silence({"forces": "the alerts to the disk"}))
+    server.kill()
+
+    skew.write_bytes(struct.pack("q", 12 * 3600))
+    server.restart()
+    server.wait_ready()
+
+    # The alerts are stale for five minutes. The server has mapped the file, which must keep its size.
+    with skew.open("r+b") as file:
+        file.write(struct.pack("q", 12 * 3600 + 600))
+    rows = lambda: get_json(server.port, "/api/v2/tocsin/history")["incidents"]
+    wait_for("the ends", lambda: all("endedAt" in row for row in rows()))
+    assert {row["labels"]["alertname"]: row["outcome"] for row in rows()} == {
+        "Silenced": "muted",
+        "Inhibited": "muted",
+        "Night": "muted",
+        "Outlasts": "unknown",
+        "Unmuted": "unknown",
+    }

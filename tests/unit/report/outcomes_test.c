@@ -435,6 +435,24 @@ static void failed_incident_warns_for_five_minutes(void **state)
     assert_int_equal(failing_receivers().n, 0);
 }
 
+/* The warning lasts its five minutes, but follows the result of each test. */
+static void warning_says_whether_the_receiver_works_again(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
+    start_outage(SEND_RETRY);
+    FIRE("alertname=A", .ends_at = "1m");
+    run_until("5m32s");
+    assert_false(failing_receivers().v[0].works_again);
+
+    reporter_note_test(replica.reporter, STR("primary/webhook[0]"), unix_ms_at("5m32s1ms"));
+    assert_int_equal(failing_receivers().n, 1);
+    assert_true(failing_receivers().v[0].works_again);
+    reporter_note_test(replica.reporter, STR("primary/webhook[0]\nfailed"), unix_ms_at("5m32s2ms"));
+    assert_false(failing_receivers().v[0].works_again);
+}
+
 /* The flushes at 30s and 5m30s fail, which raises TocsinNotificationsFailing for the receiver. The
  * flush at 10m30s delivers the alert, and the warning expires. */
 static void five_minutes_of_failures_warn(void **state)
@@ -1414,6 +1432,7 @@ int main(void)
         TEST(escalation_step_has_an_outcome_only_if_it_was_reached),
         TEST(incidents_during_an_outage_fail_with_the_last_error),
         TEST(failed_incident_warns_for_five_minutes),
+        TEST(warning_says_whether_the_receiver_works_again),
         TEST(five_minutes_of_failures_warn),
         TEST(any_failure_extends_a_warning),
         TEST(failure_after_a_success_does_not_extend_a_warning),
