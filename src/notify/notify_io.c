@@ -449,6 +449,9 @@ static void finish_attempt(struct active_attempt *attempt, enum send_outcome out
         error = texts_of(attempt, &shown);
     hide_secrets(attempt, &error);
     if (attempt->report) {
+        /* The caller of a test may see the response that has caused a substitute. */
+        if (attempt->state->logged_fault.n > 0)
+            attempt->state->send.fault_error = attempt->state->logged_fault;
         err_set_text(&shown.err, "%.*s", STR_ARG(error.logged));
         test_report_end(attempt->report, &attempt->state->send, outcome, &shown.err);
     } else {
@@ -1052,6 +1055,8 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
         response ? has_failed && replace_failed_message(attempt, response, &why)
                  : replace_unsent_message(attempt, outcome);
     if (has_other_message) {
+        if (attempt->report)
+            test_report_begin(attempt->report, &state->send);
         step_attempt(attempt, /*response=*/NULL);
         return;
     }
@@ -1137,11 +1142,11 @@ static void begin_attempt(struct active_attempt *attempt)
     choose_message(attempt, CHOICE_CONFIGURED);
     inherit_data(&state->send, spec->notification->data, spec->notification->data_count);
 
-    /* A test and a shadow exist to find the faults that a substitute would work around. */
+    /* A shadow exists to find the faults that a substitute would work around. */
     state->send.may_substitute =
         spec->receiver->allows_substitute &&
-        receiver_has_substitute(state->send.type, spec->integration->config) && !attempt->report &&
-        !io->options.render_only;
+        receiver_has_substitute(state->send.type, spec->integration->config) &&
+        (attempt->report || !io->options.render_only);
 
     struct file_source sources[SEND_FILES_MAX];
     send_list_files(&state->send);

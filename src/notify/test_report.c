@@ -156,6 +156,7 @@ static void use_placeholders(struct send_attempt *attempt)
 
 void test_report_begin(struct test_report *report, struct send_attempt *attempt)
 {
+    report->fields_count = 0;
     if (report->preview)
         use_placeholders(attempt);
     for (size_t i = 0; i < attempt->files_count; i++)
@@ -271,11 +272,25 @@ static void redact(const struct test_report *report, struct str *text, enum text
     *text = arena_str_take(report->arena, &out);
 }
 
+/* Returns why a message that was accepted, or rendered in a preview, fails the test. The result is
+ * empty if it does not. */
+static struct str describe_defect(struct arena *arena, const struct send_attempt *attempt)
+{
+    if (!attempt->is_substitute)
+        return attempt->template_error.n ? STR("the message has a template error") : STR_EMPTY;
+    if (attempt->fault == CONTENT_TEMPLATE_ERROR)
+        return STR("the message has a template error, so a substitute takes its place");
+    return arena_printf(arena, "a substitute takes the place of the message after the error: %.*s",
+                        STR_ARG(str_trim(attempt->fault_error)));
+}
+
 void test_report_end(struct test_report *report, const struct send_attempt *attempt,
                      enum send_outcome outcome, const struct err *err)
 {
-    report->ok = outcome == SEND_DONE;
-    report->error = report->ok ? STR_EMPTY : err_text(err);
+    const bool is_done = outcome == SEND_DONE;
+    report->error = is_done ? describe_defect(report->arena, attempt) : err_text(err);
+    report->ok = is_done && report->error.n == 0;
+    report->is_substitute = is_done && attempt->is_substitute;
     if (attempt->template_error.n)
         report->template_error = arena_printf(
             report->arena, "%.*s%s%.*s", STR_ARG(attempt->template_error_field),
@@ -289,7 +304,7 @@ void test_report_end(struct test_report *report, const struct send_attempt *atte
         struct test_exchange *exchange = &report->exchanges[i];
 
         /* If the attempt failed after a successful response, that response may contain a token. */
-        if (!report->ok && exchange->status < 400)
+        if (!is_done && exchange->status < 400)
             exchange->response = STR_EMPTY;
         redact(report, &exchange->url, LOCAL_TEXT);
         redact(report, &exchange->body, LOCAL_TEXT);
@@ -305,6 +320,8 @@ void test_report_write(const struct test_report *report, struct json_writer *wri
     jw_kv(writer, STR("result"), report->ok ? success : STR("failed"));
     send_json_optional(writer, STR("error"), report->error);
     send_json_optional(writer, STR("templateError"), report->template_error);
+    if (report->is_substitute)
+        jw_kv_bool(writer, STR("substitute"), true);
 
     jw_key_object(writer, STR("fields"));
     for (size_t i = 0; i < report->fields_count; i++)

@@ -27,7 +27,8 @@ struct test_report {
     void *arg;
 
     /* Results. */
-    bool ok;
+    bool ok;            /* The configured message was sent or rendered without a fault. */
+    bool is_substitute; /* A substitute was instead. The fields are then its own. */
     struct str error, template_error;
     struct str_pair *fields;
     size_t fields_count, fields_capacity;
@@ -41,8 +42,8 @@ struct test_report {
 };
 
 /* Renders the integration's template fields and collects its secrets. Call it before the first
- * step, after the attempt's files were read. For a preview, it replaces the attempt's secrets with
- * placeholders instead. */
+ * step of each message, after the attempt's files were read. For a preview, it replaces the
+ * attempt's secrets with placeholders instead. */
 void test_report_begin(struct test_report *report, struct send_attempt *attempt);
 
 /* Records a request that step() produced. Returns false and sets err if it is an email that cannot

@@ -171,6 +171,8 @@ static struct str public_error(const struct test_report *report)
         report->exchanges_count ? report->exchanges[report->exchanges_count - 1].status : 0;
     if (report->template_error.n)
         return STR("a template has an error");
+    if (report->is_substitute)
+        return STR("a substitute had to replace the message");
     if (!report->ok && status >= 300)
         return arena_printf(report->arena, "unexpected status code %d", status);
     return report->ok ? STR_EMPTY : STR("the notification was not delivered");
@@ -195,6 +197,7 @@ void test_response_write(struct json_writer *writer, const struct test_plan *pla
 
         const struct test_report outcome = { .preview = report->preview,
                                              .ok = report->ok,
+                                             .is_substitute = report->is_substitute,
                                              .error = public_error(report) };
         test_report_write(plan->is_restricted ? &outcome : report, writer);
         jw_object_end(writer);

@@ -106,6 +106,7 @@ enum {
     REPORT_TEMPLATE_ERROR,
     REPORT_PAIR,
     REPORT_EXCHANGE,
+    REPORT_SUBSTITUTE,
     REPORT_FIELDS
 };
 
@@ -504,6 +505,7 @@ void sender_report_write(struct buf *out, uint64_t id, const struct test_report 
 {
     sender_id_write(out, id);
     pb_write_bool(out, REPORT_OK, report->ok);
+    pb_write_bool(out, REPORT_SUBSTITUTE, report->is_substitute);
     pb_write_str(out, REPORT_ERROR, report->error);
     pb_write_str(out, REPORT_TEMPLATE_ERROR, report->template_error);
     for (size_t i = 0; i < report->fields_count; i++) {
@@ -535,6 +537,7 @@ bool sender_report_read(struct str message, struct test_report *report)
         return false;
 
     report->ok = pb_bool(&fields[REPORT_OK]);
+    report->is_substitute = pb_bool(&fields[REPORT_SUBSTITUTE]);
     report->error = fields[REPORT_ERROR].bytes;
     report->template_error = fields[REPORT_TEMPLATE_ERROR].bytes;
 

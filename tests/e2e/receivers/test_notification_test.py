@@ -10,7 +10,7 @@ import urllib.parse
 
 import pytest
 
-from harness.base import TOCSINCTL, Server, call, get_json, run, samples, scratch
+from harness.base import TOCSINCTL, Server, Sink, call, get_json, run, samples, scratch
 from harness.http_lib import HttpHandler, HttpServer
 
 PATH = "/api/v2/tocsin/receivers/test"
@@ -62,7 +62,8 @@ def start(flags=MAY_SEND):
             reply.update(ok=True, success=True, errcode=0)
             if "gettoken" in self.path:
                 reply = {"access_token": "SECRET-fetched"}
-            self.respond(403 if "denied" in self.path else 200, json.dumps(reply).encode())
+            text = b"ok" if self.path == "/slack" else json.dumps(reply).encode()
+            self.respond(403 if "denied" in self.path else 200, text)
 
         do_GET = do_POST
 
@@ -300,3 +301,40 @@ def test_command_tests_a_file_without_a_server():
     for name, message in (("denied", "403"), ("mail", "refused"), ("hok", 'Did you mean "hook"')):
         code, out, errors = run([*command, name, "--send"])
         assert code == 1 and message in out + errors
+
+
+def test_template_error_fails_the_test_and_shows_the_substitute(common):
+    """The preview hides the secret URL of the substitute too. Status reports the same verdict."""
+    server, received = common
+    [preview] = report(server, "typo")
+    assert "/slack" not in json.dumps(preview) and received == []
+    [sent] = report(server, "typo", send=True)
+
+    for result in (preview, sent):
+        assert (result["result"], result["substitute"]) == ("failed", True)
+        assert "absent" in result["templateError"]
+        assert "TestNotification" in result["fields"]["title"]
+    assert [body for _, body in received] == [request["body"] for request in sent["requests"]]
+    rows = get_json(server.port, "/api/v2/tocsin/integrations")["integrations"]
+    assert [row["ok"] for row in rows if row["name"] == "typo/slack[0]"] == [False]
+
+
+def test_rejected_message_fails_the_test_although_its_substitute_arrives():
+    sink = Sink(respond=lambda n, path, body: 400 if b"refused" in body else 200)
+    server = Server(
+        f"""
+route: {{receiver: chat, routes: [{{receiver: strict}}]}}
+receivers:
+- {{name: chat, discord_configs: [{{webhook_url: "{sink.url}", title: refused}}]}}
+- name: strict
+  substitute_message: false
+  slack_configs: [{{api_url: "{sink.url}", title: '{{{{ template "absent" . }}}}'}}]
+""",
+        extra=MAY_SEND,
+    )
+    [chat] = report(server, "chat", send=True)
+    assert [request["status"] for request in chat["requests"]] == [400, 200]
+    assert (chat["result"], chat["substitute"]) == ("failed", True) and "400" in chat["error"]
+
+    [strict] = report(server, "strict", send=True)
+    assert strict["result"] == "failed" and "substitute" not in strict

@@ -204,7 +204,7 @@ static bool print_integration(struct ctl *ctl, const struct receiver_test_flags 
     const json_t *requests = js_at(integration, "requests");
     for (size_t i = 0; i < json_array_size(requests); i++)
         print_request(ctl, json_array_get(requests, i));
-    return error.n == 0 && template_error.n == 0;
+    return error.n == 0;
 }
 
 static int run_receiver_test(struct ctl *ctl)
