@@ -396,7 +396,11 @@ struct shadow_progress shadow_compare_step(struct shadow_compare *compare, wall_
     find_latest_deliveries(compare);
     shadow_sample_alerts(compare, view, silences);
 
-    struct shadow_progress progress = { .compared_until = now, .polled_at = compare->polled_at };
+    struct shadow_progress progress = {
+        .compared_until = now,
+        .polled_at = compare->polled_at,
+        .is_unreachable = compare->poll_error.n > 0 && is_poll_overdue(compare, now),
+    };
     struct key_list unused = { 0 };
     int64_t longest_window_ms = 0;
     struct compared_group *group;

@@ -123,6 +123,10 @@ struct tracked_alert {
     wall_ms starts_at, sampled_at;
     bool was_firing, is_builtin;
 
+    /* The latest step at which production had notified the alert in a group that the shadow does
+     * not use for it, by whether rule 4 had decided that. */
+    uint64_t misrouted_step, maybe_misrouted_step;
+
     /* These are valid only if the latest step has sampled the alert. */
     struct routed_group *destinations;
     size_t destinations_count;

@@ -15,7 +15,7 @@ struct subject {
     const struct shadow_compare *compare;
     const struct compared_group *group;
     struct incident *incident;
-    const struct tracked_alert *alert; /* NULL if the shadow does not have it. */
+    struct tracked_alert *alert; /* NULL if the shadow does not have it. */
     int64_t window_ms;
 };
 
@@ -138,6 +138,23 @@ static struct str explain_logs(const struct subject *subject, const struct integ
                "elsewhere, did not have it, has longer timers, or failed to deliver it.");
 }
 
+/* Returns true if the shadow's notification is the other half of a difference that rule 4 reports:
+ * production has notified the alert in another group instead. The incident is settled once that is
+ * certain. The groups of a step come in any order, so the previous step counts too. */
+static bool is_misrouted(const struct subject *subject)
+{
+    const struct tracked_alert *alert = subject->alert;
+    struct incident_result *result = &subject->incident->result;
+    if (!alert || result->was_notified[SIDE_PRODUCTION] || is_listed_by_production(subject))
+        return false;
+
+    const uint64_t previous_step = max_u64(subject->compare->step - 1, 1);
+    if (alert->misrouted_step < previous_step)
+        return alert->maybe_misrouted_step >= previous_step;
+    result->is_counted = result->has_finding = true;
+    return true;
+}
+
 /* Checks that both logs show that the alert is firing (rule 1) or has ended (rule 3). Returns true
  * if they agree for every integration. */
 static bool compare_logs(const struct subject *subject)
@@ -158,7 +175,8 @@ static bool compare_logs(const struct subject *subject)
 
         const enum shadow_side side = shadow_has_state ? SIDE_SHADOW : SIDE_PRODUCTION;
         const wall_ms differs_since = max_i64(incident->agreed_at, incident->state_since);
-        if (is_steady_since(subject, differs_since))
+        if (is_steady_since(subject, differs_since) &&
+            !(side == SIDE_SHADOW && is_misrouted(subject)))
             report_difference(subject, log, side, differs_since,
                               explain_logs(subject, log, side, differs_since));
         return false;
@@ -335,6 +353,12 @@ bool shadow_incident_step(const struct shadow_compare *compare, const struct com
     consume_input(&subject);
     if (incident->impossible_at)
         check_possible(&subject);
+    if (subject.alert && !is_sampled && incident->result.was_notified[SIDE_PRODUCTION]) {
+        if (incident->result.has_finding)
+            subject.alert->misrouted_step = compare->step;
+        else if (incident->impossible_at)
+            subject.alert->maybe_misrouted_step = compare->step;
+    }
 
     /* A side drops a resolved alert without a notification if a flush finds it muted. */
     if (incident->state == SAMPLED_FIRING && was_notified(&subject))

@@ -320,7 +320,8 @@ static struct totals totals_since(const struct shadow_report *report, wall_ms si
 }
 
 /* Writes the result of the whole report, and the headline that every client shows for it. */
-static void write_result(const struct totals *totals, struct json_writer *writer)
+static void write_result(const struct totals *totals, const struct shadow_progress *progress,
+                         struct json_writer *writer)
 {
     const unsigned long long both = totals->incidents[SHADOW_BOTH];
     const unsigned long long comparable =
@@ -331,6 +332,10 @@ static void write_result(const struct totals *totals, struct json_writer *writer
 
     struct buf headline = { 0 };
     const char *result = "match";
+    if (progress->is_unreachable) {
+        result = "unknown";
+        buf_c(&headline, "Production is unreachable, so nothing is being compared. ");
+    }
     if (differences > 0) {
         result = "different";
         buf_printf(&headline, "The shadow differs from production in %llu %s.", differences,
@@ -474,7 +479,7 @@ void shadow_report_write_json(const struct shadow_report *report, wall_ms since,
     since = start_of_minute(since);
     const struct totals totals = totals_since(report, since);
     jw_object(writer);
-    write_result(&totals, writer);
+    write_result(&totals, &report->progress, writer);
     write_notes(&totals, writer);
     jw_time(writer, STR("since"), wire_time_from_ms(max_i64(since, report->started_at)));
     if (report->progress.polled_at)

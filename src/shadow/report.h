@@ -52,6 +52,7 @@ struct shadow_progress {
     wall_ms compared_until; /* The time up to here was observed or is a gap. It may be 0. */
     wall_ms polled_at;      /* The last successful poll of this process, or 0. */
     size_t pending;         /* The number of notified incidents that are not counted yet. */
+    bool is_unreachable;    /* The polls of production are failing. */
 };
 
 struct shadow_report;

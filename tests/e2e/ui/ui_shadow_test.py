@@ -34,11 +34,11 @@ def test_ui_shadow_report_lists_errors_and_gaps():
         skip_missing("esbuild, which builds the web UI")
     post_alerts(server.port, alert("DiskFull", {"team": HOSTILE}))
     report = lambda: call(server.port, "GET", "/api/v2/tocsin/shadow").body
-    wait_for("the error and the gap", lambda: b"absent" in report() and b"refused" in report())
+    wait_for("the error and the gap", lambda: b"absent" in report() and b"unreachable" in report())
 
     out = run([TOCSINCTL, f"--url=http://127.0.0.1:{server.port}", "shadow", "report"]).stdout
     headline = out.splitlines()[0]
-    assert "differs" in headline
+    assert headline.startswith("Production is unreachable") and "differs" in headline
 
     browser = Browser()
     for size in ("desktop", "phone"):

@@ -205,6 +205,43 @@ static void removed_integration_is_missing(void **state)
     expect(1, "webhook[1]");
 }
 
+static void alert_with_another_receiver_is_one_difference(void **state)
+{
+    (void)state;
+    start(CONFIG("routes: [{matchers: [alertname=A], receiver: lead}]"));
+    fire(A, HOUR);
+    advance_s(2 * MINUTE);
+    production_notifies(A);
+    expect(1, "routes the alert to \\\"lead\\\"");
+    expect(1, "0 of 1 comparable");
+    assert_false(shadow_fixture_reports(&shadow, "delivered nothing"));
+}
+
+static void additional_receiver_is_extra(void **state)
+{
+    (void)state;
+    start(CONFIG("routes: [{receiver: lead, continue: true}, {receiver: pager}]"));
+    production.group_key = "{}/{}:{}";
+    fire(A, HOUR);
+    production_notifies(A);
+    expect(1, "Only the shadow");
+}
+
+static void match_is_unknown_while_production_is_unreachable(void **state)
+{
+    (void)state;
+    start(DEFAULT_CONFIG);
+    fire(A, 2 * HOUR);
+    production_notifies(A);
+    expect(0, "\"match\"");
+
+    production.is_unreachable = true;
+    shadow_compare_poll_failed(shadow.compare, STR("connection refused"));
+    expect(0, "\"unknown\",\"headline\":\"Production is unreachable");
+    production.is_unreachable = false;
+    expect(0, "\"match\"");
+}
+
 static void lost_resolution_is_missing(void **state)
 {
     (void)state;
@@ -670,6 +707,9 @@ int main(void)
         CASE(notification_after_the_window_is_a_difference),
         CASE(second_incident_is_judged_by_itself),
         CASE(removed_integration_is_missing),
+        CASE(alert_with_another_receiver_is_one_difference),
+        CASE(additional_receiver_is_extra),
+        CASE(match_is_unknown_while_production_is_unreachable),
         CASE(lost_resolution_is_missing),
         CASE(alert_that_ends_only_in_the_shadow_is_extra),
         CASE(alert_that_ends_only_in_production_is_extra),

@@ -220,10 +220,10 @@ static int compare_configurations(struct ctl *ctl, const struct report_flags *fl
 }
 
 /* Replaces the server's result, which covers only the notifications. Its headline becomes the first
- * note, unless it has no result yet. */
+ * note, unless it says only that there is no result yet. */
 static void mark_configurations_different(json_t *report)
 {
-    if (!str_eq(js_str(report, "result"), STR("unknown")))
+    if (!str_starts(js_str(report, "headline"), STR("The result is unknown")))
         json_array_insert(json_object_get(report, "notes"), 0, json_object_get(report, "headline"));
     json_object_set_new(report, "result", json_string("different"));
     json_object_set_new(report, "headline",
