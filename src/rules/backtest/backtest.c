@@ -4,11 +4,12 @@
  * timestamps. A rule that both sides share is evaluated once, and its alerts go to both
  * dispatchers.
  *
- * The results of the loaded recording rules are already stored. If the proposed file adds or
- * changes a recording rule, its recording rules are first replayed over the whole range, in order,
- * into an overlay that only the proposed side reads. If one of them reads its own result or that of
- * a later one, the rules from the reader to the writer run together, one timestamp at a time. The
- * alerting rules then run in time order. */
+ * Recording rules are replayed first, over the whole range and in order. The loaded ones run only
+ * if their results are not stored (unrecorded.h), into an overlay that both sides read. If the
+ * proposed file adds or changes a recording rule, its recording rules run into a second overlay,
+ * which only the proposed side reads. If a rule reads its own result or that of a later one, the
+ * rules from the reader to the writer run together, one timestamp at a time. The alerting rules
+ * then run in time order. */
 #include "rules/backtest/backtest.h"
 
 #include "base/mem.h"
@@ -16,6 +17,7 @@
 #include "rules/backtest/overlay.h"
 #include "rules/backtest/report.h"
 #include "rules/backtest/simulation.h"
+#include "rules/backtest/unrecorded.h"
 #include "rules/replay.h"
 
 #define RULES_MAX       5000
@@ -36,9 +38,10 @@ struct side {
 struct task {
     struct backtest *backtest;
     const struct rule_group_spec *group;
-    size_t index;   /* Of the rule in the group. */
-    unsigned sides; /* SIDE_BIT() bits. */
-    bool stepwise;  /* A recording rule that runs in time order with its stepwise neighbours. */
+    size_t index;    /* Of the rule in the group. */
+    unsigned sides;  /* SIDE_BIT() bits. */
+    bool is_of_file; /* The rule is in the proposed file. */
+    bool stepwise;   /* A recording rule that runs in time order with its stepwise neighbours. */
     wall_ms next_ms;
     struct alert_sink sink;
     struct rule_replay *replay;
@@ -51,12 +54,11 @@ struct task {
 struct backtest {
     const struct backtest_input *input;
     struct arena arena, scratch;
-    struct overlay overlay;
+    struct overlay overlays[SIDES]; /* That of the proposed side lies on top of the other. */
     struct report report;
     struct side sides[SIDES];
     struct task *tasks;
     size_t tasks_count, tasks_capacity;
-    size_t file_tasks_count; /* The tasks for the rules of the proposed file, which come first. */
     uint64_t evaluations, evaluations_done;
     size_t tasks_bytes;
     struct memory_reservation memory;
@@ -140,30 +142,69 @@ static bool is_recorded(struct backtest *backtest, const struct rule_spec *rule,
 
 enum rule_kind { ALERTING_RULES, RECORDING_RULES };
 
-/* Adds a task for each rule of one kind, starting at the group's first evaluation in the range. */
-static void add_tasks(struct backtest *backtest, const struct rule_group_spec *group,
-                      enum rule_kind kind, unsigned sides)
+/* Adds a task for a rule, starting at the group's first evaluation in the range. */
+static void add_task(struct backtest *backtest, const struct rule_group_spec *group, size_t index,
+                     unsigned sides)
 {
     wall_ms first_ms =
         rule_tick_before(group, backtest->input->start_ms * RULE_NS_PER_MS) / RULE_NS_PER_MS;
     if (first_ms < backtest->input->start_ms)
         first_ms += group->interval_ms;
 
-    for (size_t i = 0; i < group->rules_count; i++) {
-        if (group->rules[i].is_alert != (kind == ALERTING_RULES))
-            continue;
-        MEM_RESERVE(backtest->tasks, backtest->tasks_capacity, backtest->tasks_count + 1);
-        backtest->tasks[backtest->tasks_count++] = (struct task){
-            .backtest = backtest, .group = group, .index = i, .sides = sides, .next_ms = first_ms
-        };
-        if (first_ms <= backtest->input->end_ms)
-            backtest->evaluations +=
-                (uint64_t)((backtest->input->end_ms - first_ms) / group->interval_ms) + 1;
+    MEM_RESERVE(backtest->tasks, backtest->tasks_capacity, backtest->tasks_count + 1);
+    backtest->tasks[backtest->tasks_count++] = (struct task){
+        .backtest = backtest, .group = group, .index = index, .sides = sides, .next_ms = first_ms
+    };
+    if (first_ms <= backtest->input->end_ms)
+        backtest->evaluations +=
+            (uint64_t)((backtest->input->end_ms - first_ms) / group->interval_ms) + 1;
+}
+
+static void add_tasks(struct backtest *backtest, const struct rule_group_spec *group,
+                      enum rule_kind kind, unsigned sides)
+{
+    for (size_t i = 0; i < group->rules_count; i++)
+        if (group->rules[i].is_alert == (kind == ALERTING_RULES))
+            add_task(backtest, group, i, sides);
+}
+
+/* Puts the loaded recording rules whose results are needed and not stored before all others. */
+static bool add_unrecorded_tasks(struct backtest *backtest, const struct rule_group_spec *loaded,
+                                 size_t loaded_count, struct err *err)
+{
+    struct loaded_recording *recordings = nullptr;
+    size_t count = 0, capacity = 0;
+    for (const struct rule_group_spec *group = loaded; group < loaded + loaded_count; group++) {
+        ARENA_RESERVE(&backtest->arena, recordings, capacity, count + group->rules_count);
+        for (size_t i = 0; i < group->rules_count; i++)
+            if (!group->rules[i].is_alert)
+                recordings[count++] = (struct loaded_recording){ .group = group, .index = i };
     }
+
+    /* plan() rejects so many rules. */
+    struct task *readers = backtest->tasks;
+    const size_t readers_count = backtest->tasks_count;
+    if (readers_count == 0 || readers_count > RULES_MAX)
+        return true;
+    for (size_t i = 0; i < readers_count; i++)
+        if (!unrecorded_find(backtest->input, rule_of(&readers[i])->expr, recordings, count, err))
+            return false;
+
+    backtest->tasks = nullptr;
+    backtest->tasks_count = backtest->tasks_capacity = 0;
+    for (size_t i = 0; i < count; i++)
+        if (recordings[i].state == RECORDING_REPLAYED)
+            add_task(backtest, recordings[i].group, recordings[i].index,
+                     SIDE_BIT(SIDE_CURRENT) | SIDE_BIT(SIDE_PROPOSED));
+    MEM_RESERVE(backtest->tasks, backtest->tasks_capacity, backtest->tasks_count + readers_count);
+    memcpy(backtest->tasks + backtest->tasks_count, readers, readers_count * sizeof *readers);
+    backtest->tasks_count += readers_count;
+    mem_free(readers);
+    return true;
 }
 
 /* Lists the rules to replay. The recording rules come first. */
-static void plan_tasks(struct backtest *backtest)
+static bool plan_tasks(struct backtest *backtest, struct err *err)
 {
     const struct backtest_input *input = backtest->input;
     const size_t loaded_count = input->loaded ? input->loaded->n : 0;
@@ -201,7 +242,8 @@ static void plan_tasks(struct backtest *backtest)
         add_tasks(backtest, &proposed[i], RECORDING_RULES, SIDE_BIT(SIDE_PROPOSED));
     for (size_t i = 0; i < proposed_count; i++)
         add_tasks(backtest, &proposed[i], ALERTING_RULES, SIDE_BIT(SIDE_PROPOSED));
-    backtest->file_tasks_count = backtest->tasks_count;
+    for (size_t i = 0; i < backtest->tasks_count; i++)
+        backtest->tasks[i].is_of_file = true;
 
     /* With new recording rules the two sides read different data, so a shared rule runs twice. */
     for (size_t i = 0; i < loaded_count; i++) {
@@ -216,16 +258,7 @@ static void plan_tasks(struct backtest *backtest)
         if (is_shared)
             add_tasks(backtest, &loaded[i], ALERTING_RULES, SIDE_BIT(SIDE_PROPOSED));
     }
-}
-
-/* Returns true if a selector can match series of this metric. */
-static bool selects_metric(const struct matchers *matchers, struct str name)
-{
-    for (size_t i = 0; i < matchers->n; i++)
-        if (str_eq(matchers->v[i].name, STR("__name__")) &&
-            !matcher_matches_value(&matchers->v[i], name))
-            return false;
-    return true;
+    return add_unrecorded_tasks(backtest, loaded, loaded_count, err);
 }
 
 /* What the selectors of one rule can read. */
@@ -243,18 +276,18 @@ static bool find_inputs(void *arg, const struct promql_node *node)
         return true;
 
     const struct matchers *matchers = &node->u.selector.matchers;
-    inputs->alerts |= selects_metric(matchers, STR("ALERTS")) ||
-                      selects_metric(matchers, STR("ALERTS_FOR_STATE"));
+    inputs->alerts |= backtest_selects_metric(matchers, STR("ALERTS")) ||
+                      backtest_selects_metric(matchers, STR("ALERTS_FOR_STATE"));
 
     /* The last task is an alerting rule, so the loop ends. */
     for (struct task *task = inputs->last_writer ? inputs->last_writer : inputs->reader;
          !rule_of(task)->is_alert; task++)
-        if (selects_metric(matchers, rule_of(task)->name))
+        if (backtest_selects_metric(matchers, rule_of(task)->name))
             inputs->last_writer = task;
     return true;
 }
 
-/* Marks the rules that must run stepwise because of a proposed rule, and warns if it reads
+/* Marks the rules that must run stepwise because of a rule, and warns if a proposed one reads
  * ALERTS. */
 static void plan_inputs(struct backtest *backtest, struct task *task)
 {
@@ -268,7 +301,7 @@ static void plan_inputs(struct backtest *backtest, struct task *task)
     for (struct task *dependent = task; inputs.last_writer && dependent <= inputs.last_writer;
          dependent++)
         dependent->stepwise = true;
-    if (inputs.alerts)
+    if (inputs.alerts && task->sides == SIDE_BIT(SIDE_PROPOSED))
         report_warning(&backtest->report,
                        arena_printf(&backtest->arena,
                                     "The proposed rule %.*s can read ALERTS or ALERTS_FOR_STATE, "
@@ -282,7 +315,9 @@ static bool start_task(struct backtest *backtest, struct task *task, struct err 
     const struct backtest_input *input = backtest->input;
     const struct rule_spec *rule = rule_of(task);
     task->sink = (struct alert_sink){ .arg = task, .send = on_alerts };
-    struct rule_replay_options options = { .env = { .storage = backtest->overlay.recorded,
+    struct overlay *overlay =
+        &backtest->overlays[task->sides == SIDE_BIT(SIDE_PROPOSED) ? SIDE_PROPOSED : SIDE_CURRENT];
+    struct rule_replay_options options = { .env = { .storage = overlay->recorded,
                                                     .sink = &task->sink,
                                                     .external_url = input->external_url,
                                                     .external_labels = input->external_labels,
@@ -292,13 +327,10 @@ static bool start_task(struct backtest *backtest, struct task *task, struct err 
                                            .end_ms = input->end_ms,
                                            .window_bytes = WINDOWS_BYTES / backtest->tasks_count,
                                            .stepwise = task->stepwise };
-
-    /* Only the proposed side sees the results of the replayed recording rules. */
-    if (task->sides == SIDE_BIT(SIDE_PROPOSED))
-        options.env.query.storage = &backtest->overlay.view;
+    options.env.query.storage = &overlay->view;
 
     if (!rule->is_alert)
-        overlay_hide(&backtest->overlay, rule->name);
+        overlay_hide(overlay, rule->name);
     for (enum backtest_side side = 0; rule->is_alert && side < SIDES; side++)
         if (task->sides & SIDE_BIT(side))
             task->figures[side] =
@@ -314,7 +346,8 @@ static bool plan(struct backtest *backtest, struct err *err)
     start_side(backtest, SIDE_CURRENT, backtest->input->current_routing);
     start_side(backtest, SIDE_PROPOSED, backtest->input->proposed_routing);
 
-    plan_tasks(backtest);
+    if (!plan_tasks(backtest, err))
+        return false;
     if (backtest->report.receivers.first == NULL)
         report_warning(&backtest->report,
                        STR("No notifications were simulated, because the server has no "
@@ -330,7 +363,8 @@ static bool plan(struct backtest *backtest, struct err *err)
                        EVALUATIONS_MAX);
 
     for (size_t i = 0; i < backtest->tasks_count; i++)
-        if (backtest->tasks[i].sides == SIDE_BIT(SIDE_PROPOSED))
+        if (backtest->tasks[i].sides == SIDE_BIT(SIDE_PROPOSED) ||
+            !rule_of(&backtest->tasks[i])->is_alert)
             plan_inputs(backtest, &backtest->tasks[i]);
     for (size_t i = 0; i < backtest->tasks_count; i++)
         if (!start_task(backtest, &backtest->tasks[i], err))
@@ -470,7 +504,7 @@ static void mark_empty_selectors(struct backtest *backtest, const struct task *t
         for (size_t side = 0; side < SIDES; side++)
             if (task->figures[side])
                 report_empty_selector(&backtest->report, task->figures[side], selectors.v[i]);
-    if (selectors.n == 0 || (size_t)(task - backtest->tasks) >= backtest->file_tasks_count)
+    if (selectors.n == 0 || !task->is_of_file)
         return;
 
     struct buf text = { 0 };
@@ -487,6 +521,17 @@ static void add_warnings(struct backtest *backtest)
     if (!storage_start_time(backtest->input->query.storage, &oldest_ms) ||
         oldest_ms > backtest->input->start_ms)
         report_warning(&backtest->report, STR("The range starts before the oldest stored sample."));
+
+    size_t unrecorded_count = 0;
+    while (!backtest->tasks[unrecorded_count].is_of_file &&
+           !rule_of(&backtest->tasks[unrecorded_count])->is_alert)
+        unrecorded_count++;
+    if (unrecorded_count > 0)
+        report_warning(&backtest->report,
+                       arena_printf(&backtest->arena,
+                                    "Loaded recording rules that had no stored result at the start "
+                                    "and were replayed for both sides: %zu, such as %.*s.",
+                                    unrecorded_count, STR_ARG(rule_of(backtest->tasks)->name)));
 
     for (const struct task *task = backtest->tasks; task < backtest->tasks + backtest->tasks_count;
          task++)
@@ -507,7 +552,8 @@ bool backtest_run(const struct backtest_input *input, struct buf *out, struct er
     };
     arena_init(&backtest.arena, ARENA_NO_LIMIT);
     arena_init(&backtest.scratch, ARENA_NO_LIMIT);
-    overlay_init(&backtest.overlay, input->query.storage);
+    overlay_init(&backtest.overlays[SIDE_CURRENT], input->query.storage);
+    overlay_init(&backtest.overlays[SIDE_PROPOSED], &backtest.overlays[SIDE_CURRENT].view);
     report_init(&backtest.report, input->start_ms, input->end_ms);
 
     const bool ok = plan(&backtest, err) && run_tasks(&backtest, err);
@@ -525,7 +571,8 @@ bool backtest_run(const struct backtest_input *input, struct buf *out, struct er
     memory_release(&backtest.memory, 0);
     mem_free(backtest.tasks);
     report_deinit(&backtest.report);
-    overlay_deinit(&backtest.overlay);
+    overlay_deinit(&backtest.overlays[SIDE_PROPOSED]);
+    overlay_deinit(&backtest.overlays[SIDE_CURRENT]);
     arena_deinit(&backtest.scratch);
     arena_deinit(&backtest.arena);
     return ok;

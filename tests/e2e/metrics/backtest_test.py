@@ -336,3 +336,35 @@ def test_command_prints_the_comparison_and_cancels_on_a_signal():
 
     command.signal(signal.SIGINT)
     assert command.p.wait(30) == 1 and "cancelled" in command.output()
+
+
+def test_loaded_recording_rules_without_results_are_replayed_for_both_sides():
+    """The rules are newer than the samples, in which `load` is 4 and later 9. `doubled` reads a rule
+    of a later group. `kept` has stored results that differ from what its rule would record."""
+    rules = """
+groups:
+- name: alerts
+  rules:
+  - {record: doubled, expr: copied * %d}
+  - {alert: Doubled, expr: doubled > 10}
+  - {alert: Kept, expr: kept == 1}
+"""
+    inputs = """- name: inputs
+  rules: [{record: copied, expr: load}, {record: kept, expr: vector(0)}, {record: unread, expr: load}]
+"""
+    directory = scratch()
+    Path(directory, "rules.yml").write_text(rules % 2 + inputs)
+    flags = [f"--storage.tsdb.path={directory}/tsdb", "--web.enable-remote-write-receiver"]
+    server = Server("rule_files: [rules.yml]", storage=directory, extra=flags)
+    begin = int(time.time()) - 55 * 60
+    series = lambda name, value: (
+        {"__name__": name},
+        [((begin + 60 * m) * 1000, value(m)) for m in range(50)],
+    )
+    load = lambda m: {1: 4, 3: 9}.get(m // 10, 0)
+    assert write(server.port, [series("load", load), series("kept", lambda m: 1)]) == 204
+
+    for factor, proposed in ((2, 1), (3, 2)):
+        report = backtest(server, rules=rules % factor, start=begin, end=begin + 3000)["report"]
+        assert counts(report["alerts"]) == {"Doubled": (1, proposed), "Kept": (1, 1)}
+        assert any("replayed for both sides: 2, such as doubled" in w for w in report["warnings"])
