@@ -50,6 +50,7 @@ paths:
                         ackIds: {$ref: "#/components/schemas/Strings", description: All acknowledgements of the alert.}
                         beganAt: {$ref: "#/components/schemas/Time", description: For a resolved member.}
                         annotations: {$ref: "#/components/schemas/Labels", description: "For a resolved member, as in the response of /why."}
+                        annotationsOmitted: {type: integer}
                         generatorURL: {type: string}
                         capturedAt: {$ref: "#/components/schemas/Time"}
                         alert: {$ref: "#/components/schemas/Alert", description: Absent if only the history has the alert.}
@@ -100,7 +101,7 @@ paths:
   /why:
     get:
       summary: Explain whether an alert was notified.
-      description: Explains up to three matching alerts. If none is known, it explains how these labels would be routed. A fingerprint can replace the filter.
+      description: Explains up to three matching alerts, the worst first. If any is firing, the first one is. If none is known, it explains how these labels would be routed. A fingerprint can replace the filter.
       parameters:
       - $ref: "#/components/parameters/requiredFilter"
       - $ref: "#/components/parameters/fingerprint"
@@ -727,9 +728,10 @@ paths:
                         name: {type: string}
                         member: {type: string, description: Present if the integration is that of the member on duty.}
                         sendResolved: {type: boolean}
-                        result: {type: string, enum: [rendered, sent, failed]}
+                        result: {type: string, enum: [rendered, sent, failed], description: A template error or a substitute is a failure.}
                         error: {type: string}
                         templateError: {type: string}
+                        substitute: {type: boolean, description: The fields and the last request are those of a substitute.}
                         fields: {type: object, additionalProperties: {type: string}, description: The rendered template fields.}
                         requests:
                           type: array
@@ -1185,12 +1187,14 @@ components:
       required: [summary, labels, steps, timeline]
       properties:
         incident: {$ref: "#/components/schemas/IncidentRecord", description: Present once the alert is notified or has ended.}
+        matchesTotal: {type: integer, description: Present if more alerts match than are explained.}
         notFound: {type: boolean, description: "No alert, rule or event matches."}
         warnings: {$ref: "#/components/schemas/HistoryWarnings"}
         similarName: {type: string, description: A current alert name that the filter may have meant.}
         summary: {type: string}
         labels: {$ref: "#/components/schemas/Labels"}
         annotations: {$ref: "#/components/schemas/Labels", description: "For an incident that has ended, its recorded text. Otherwise those of the stored alert. Absent if neither exists."}
+        annotationsOmitted: {type: integer, description: Those that were too large for the history.}
         generatorURL: {type: string, description: From the same source as the annotations.}
         capturedAt: {$ref: "#/components/schemas/Time", description: "When the alert had the recorded text: at its first notification, or else when it began."}
         firings: {type: integer, description: How often the alert fired within the incident.}
@@ -1312,4 +1316,5 @@ components:
         alerts: {type: integer}
         clockOffsetSeconds: {type: number}
         lastSeenAgeSeconds: {type: number}
-        problems: {$ref: "#/components/schemas/Strings"}
+        problems: {$ref: "#/components/schemas/Strings", description: The worst comes first.}
+        problemRank: {type: integer, description: Orders replicas by their first problem. Lower is worse.}

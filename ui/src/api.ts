@@ -7,6 +7,8 @@ import { now, setServerTime } from "./time";
 import { shorten } from "./words";
 
 export class ApiError extends Error {
+  subject?: string; // what a read has requested, such as "heartbeats"
+
   constructor(
     readonly status: number,
     text: string,
@@ -99,7 +101,17 @@ async function readJson(response: Response): Promise<unknown> {
 const etagCache = new Map<string, { tag: string; body: unknown }>();
 const ETAG_CACHE_MAX = 12;
 
-export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
+/* Makes the failure of a read name the endpoint. */
+const withSubject = <T>(path: string, result: Promise<T>) =>
+  result.catch((e: unknown) => {
+    if (e instanceof ApiError) e.subject = path.replace(/^api\/v\d\/(tocsin\/)?|[/?].*/gs, "");
+    throw e;
+  });
+
+export const get = <T>(path: string, signal?: AbortSignal) =>
+  withSubject(path, getCached<T>(path, signal));
+
+async function getCached<T>(path: string, signal?: AbortSignal): Promise<T> {
   const cached = etagCache.get(path);
   const response = await fetchWithTimeout(path, {
     signal,
@@ -131,13 +143,9 @@ export async function postV1<T>(
   params: Record<string, string>,
   signal?: AbortSignal,
 ): Promise<ApiResponse<T>> {
-  return (await readJson(
-    await fetchWithTimeout(
-      "api/v1/" + path,
-      { method: "POST", body: new URLSearchParams(params), signal },
-      true,
-    ),
-  ).finally(() => signal?.throwIfAborted())) as ApiResponse<T>;
+  const options = { method: "POST", body: new URLSearchParams(params), signal };
+  const body = fetchWithTimeout("api/v1/" + path, options, true).then(readJson);
+  return (await withSubject(path, body).finally(() => signal?.throwIfAborted())) as ApiResponse<T>;
 }
 
 let showWarning: ((text: string) => void) | undefined;
@@ -170,9 +178,29 @@ export async function send<T>(
 
 export interface Live<T> {
   data: T | undefined;
-  error: Error | undefined; // set if the last request failed; data is then stale
+
+  /* Set if the last request failed; data is then stale. A component that reads this must report it.
+   * If none does, LoadFailures shows it. */
+  readonly error: Error | undefined;
   at: number; // when data was received, in Unix milliseconds
   reload: () => void;
+}
+
+/* The current failures of all useLive() hooks, each with the function that repeats its request. */
+const failures = new Map<Error, () => void>();
+const reported = new WeakSet<Error>();
+let onFailuresChanged: (() => void) | undefined;
+
+export const retryFailures = () => failures.forEach((reload) => reload());
+
+/* Returns the failures that no component has read, unless one with the same message was. Only one
+ * component may use this hook. */
+export function useUnreportedFailures(): Error[] {
+  const [, setCount] = useState(0);
+  onFailuresChanged = () => setCount((count) => count + 1);
+  const all = [...failures.keys()];
+  const shown = all.filter((error) => reported.has(error)).map(({ message }) => message);
+  return all.filter(({ message }) => !shown.includes(message));
 }
 
 const REFRESH_MS = 10_000;
@@ -237,9 +265,23 @@ export function useLive<T>(
     };
   }, [key, reloadCount, intervalMs, revision, !load]);
   const isCurrent = state.key === key;
+  const error = isCurrent ? state.error : undefined;
+  const failure = load && error;
+  useEffect(() => {
+    if (!failure) return;
+    failures.set(failure, () => setReloadCount((n) => n + 1));
+    onFailuresChanged?.();
+    return () => {
+      failures.delete(failure);
+      onFailuresChanged?.();
+    };
+  }, [failure]);
   return {
     data: isCurrent ? state.data : undefined,
-    error: isCurrent ? state.error : undefined,
+    get error() {
+      if (error) reported.add(error);
+      return error;
+    },
     at: state.at,
     reload: () => setReloadCount((n) => n + 1),
   };

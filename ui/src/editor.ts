@@ -12,24 +12,35 @@ import {
   moveCompletionSelection,
 } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap, insertNewline } from "@codemirror/commands";
-import { HighlightStyle, bracketMatching, syntaxHighlighting } from "@codemirror/language";
+import {
+  HighlightStyle,
+  bracketMatching,
+  syntaxHighlighting,
+  syntaxTree,
+} from "@codemirror/language";
 import { lintKeymap } from "@codemirror/lint";
 import { EditorState, Prec } from "@codemirror/state";
 import { EditorView, keymap, placeholder } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
 import { type PrometheusClient, PromQLExtension } from "@prometheus-io/codemirror-promql";
+import { numberTerms } from "@prometheus-io/codemirror-promql/dist/esm/complete/promql.terms";
 import { labelMatchersToString } from "@prometheus-io/codemirror-promql/dist/esm/parser";
 import { getV1 } from "./api";
-import { formatMatcher, quoteRegex } from "./matchers";
+import { formatMatcher, isKeyword, quoteRegex } from "./matchers";
 
 const NAMES_MAX = "5000";
+
+/* Why a request of the current completion has failed, or "". */
+let failure = "";
+
 const fetchStrings = async (path: string, match = ""): Promise<string[]> => {
   const params = new URLSearchParams({ limit: NAMES_MAX });
   if (match && match !== "{}") params.set("match[]", match);
   try {
     return (await getV1<string[]>(`${path}?${params}`)).data;
-  } catch {
-    return []; /* If the request fails, offer no completions. */
+  } catch (e) {
+    failure = (e as Error).message;
+    return [];
   }
 };
 
@@ -61,7 +72,11 @@ const client: PrometheusClient = {
       "metadata?limit=" + NAMES_MAX,
     ).then(
       (response) => response.data,
-      () => ({}),
+      (e: Error) => {
+        failure = e.message;
+        metadata = undefined;
+        return {};
+      },
     );
     return metadata;
   },
@@ -79,7 +94,9 @@ const client: PrometheusClient = {
 /* Makes the completion of a name such as http-requests insert it in quotes, which PromQL requires. */
 function withQuotes(option: Completion, isMetric: boolean): Completion {
   const plain = isMetric ? /^[\p{L}_:][\p{L}\w:.]*$/u : /^[\p{L}_][\p{L}\w.]*$/u;
-  if (option.type !== "constant" || plain.test(option.label)) return option;
+  const isPlain = plain.test(option.label) && !(isMetric && isKeyword(option.label));
+  if (option.type !== "constant" || isPlain || numberTerms.some((term) => term === option))
+    return option;
   const apply = (view: EditorView, _: Completion, from: number, to: number) => {
     const hasBraces = isMetric && view.state.sliceDoc(to, to + 1) === "{";
     let text = JSON.stringify(option.label);
@@ -87,6 +104,30 @@ function withQuotes(option: Completion, isMetric: boolean): Completion {
     view.dispatch(insertCompletionText(view.state, text, from, to + Number(hasBraces)));
   };
   return { ...option, apply };
+}
+
+/* Completes a name in quotes, as in {"http.server.duration"}, which the extension does not. Returns
+ * null elsewhere. */
+async function completeQuotedName({ state, pos }: CompletionContext) {
+  const { from, to, parent } = syntaxTree(state).resolveInner(pos, -1);
+  const quote = state.sliceDoc(from, from + 1);
+  const isClosed = to > from + 1 && state.sliceDoc(to - 1, to) === quote;
+  if (parent?.name !== "QuotedLabelName" || (isClosed && pos === to)) return null;
+
+  const mayBeMetric =
+    parent.parent?.name === "LabelMatchers" && !parent.parent.parent?.getChild("Identifier");
+  const names = await Promise.all([
+    mayBeMetric ? client.metricNames(state.sliceDoc(from + 1, pos)) : [],
+    client.labelNames(),
+  ]);
+  const apply = (view: EditorView, { label }: Completion) =>
+    view.dispatch(
+      insertCompletionText(view.state, JSON.stringify(label), from, isClosed ? to : pos),
+    );
+  return {
+    from: from + 1,
+    options: names.flat().map((label) => ({ label, type: "constant", apply })),
+  };
 }
 
 const highlighting = HighlightStyle.define([
@@ -100,11 +141,12 @@ const highlighting = HighlightStyle.define([
 ]);
 
 /* Mounts an editor with the initial `text`. Enter calls `run` with the current text, and the user's
- * edits call `changed`. */
+ * edits call `changed`. Each completion calls `completed` with the reason if a request has failed,
+ * and otherwise with "". */
 export function createEditor(
   host: HTMLElement,
   text: string,
-  { run, changed }: Record<"run" | "changed", (text: string) => void>,
+  { run, changed, completed }: Record<"run" | "changed" | "completed", (text: string) => void>,
 ) {
   const shadow = host.shadowRoot ?? host.attachShadow({ mode: "open" });
   const promql = new PromQLExtension()
@@ -114,7 +156,10 @@ export function createEditor(
   const complete = async (context: CompletionContext) => {
     if (!context.explicit && context.matchBefore(/\)/)) return null;
     typedValue = context.matchBefore(/["'`][^"'`]*/)?.text.slice(1) ?? "";
-    const found = await promql.getComplete().promQL(context);
+    failure = "";
+    const quoted = await completeQuotedName(context);
+    const found = quoted ?? (await promql.getComplete().promQL(context));
+    completed(failure);
     if (!found) return null;
 
     const offersFunctions = found.options.some((o) => o.type === "function" && o.label === "rate");
@@ -129,7 +174,11 @@ export function createEditor(
     // The server has filtered by the typed text, so the list lacks matches for a shorter one.
     const typed = context.state.sliceDoc(found.from, context.pos);
     const validFor = (text: string) => text.startsWith(typed) && /^[\p{L}\w:.]+$/u.test(text);
-    return { ...found, options, validFor: found.validFor && validFor };
+    return {
+      ...found,
+      options,
+      validFor: "validFor" in found && found.validFor ? validFor : undefined,
+    };
   };
   let isSetting = false;
   const view = new EditorView({

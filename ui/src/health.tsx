@@ -28,7 +28,9 @@ export function describeRunning(cluster: Cluster) {
 export const useCluster = (session: Session | undefined) =>
   useTocsinApi<Cluster>(session?.alerts ? "cluster" : null, 5_000);
 
-/* Names a replica that has a problem, or reports that there is none. The advice after a semicolon
+const rankOf = (replica: Replica & { problemRank?: number }) => replica.problemRank ?? 0;
+
+/* Names the replica with the worst problem, or reports that there is none. The advice after a semicolon
  * is left to the Status page. */
 export function ClusterIndicator({ cluster: { data, error } }: { cluster: Live<Cluster> }) {
   /* A new silence takes a moment to replicate, so a difference in silences is reported only if
@@ -38,12 +40,14 @@ export function ClusterIndicator({ cluster: { data, error } }: { cluster: Live<C
   if (error?.message === SESSION_EXPIRED) return <LogInButton />;
   if (error)
     return (
-      <span class="pill trouble">
+      <span class="pill trouble" title={error.message}>
         <span aria-hidden="true">✖</span> Server unreachable
       </span>
     );
   if (!data || (data.consistent && runningCount(data) < 2)) return null;
-  const unhealthy = data.replicas.filter((replica) => replica.problems.length);
+  const unhealthy = data.replicas
+    .filter((replica) => replica.problems.length)
+    .sort((a, b) => rankOf(a) - rankOf(b));
   if (
     unhealthy.length &&
     responses.current[1]?.consistent &&

@@ -4,6 +4,7 @@ import { type ComponentType, render } from "preact";
 import { useEffect, useErrorBoundary, useState } from "preact/hooks";
 import { ActionResult } from "./action";
 import { get, getV1, isStarting, useLive } from "./api";
+import { LoadFailures } from "./failures";
 import { Banner, ClusterIndicator, useCluster } from "./health";
 import { Icon, type IconName } from "./icons";
 import { Menu, SECTIONS, Tabs } from "./navigation";
@@ -372,6 +373,7 @@ function App() {
         {session ? content : <Starting done={live.reload}>{content}</Starting>}
       </main>
       <ActionResult page={name + place.id} />
+      <LoadFailures key={name + place.id} />
     </>
   );
 }

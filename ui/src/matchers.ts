@@ -119,7 +119,16 @@ export function operator(matcher: Matcher): string {
   return matcher.isEqual ? "=" : "!=";
 }
 
-const plainName = /^[a-zA-Z_:][a-zA-Z0-9_:]*$/;
+/* PromQL accepts a colon only in the name of a metric. */
+const plainName = /^[a-z_]\w*$/i;
+export const formatLabelName = (name: string) =>
+  plainName.test(name) ? name : JSON.stringify(name);
+
+/* The words that PromQL does not always take for the name of a metric. */
+const KEYWORD =
+  /^(nan|inf|and|or|unless|atan2|bool|on|ignoring|group_(left|right)|fill(_left|_right)?|by|without|offset|anchored|smoothed)$/i;
+export const isKeyword = (name: string) => KEYWORD.test(name);
+
 const formatWithQuotes = (matcher: Matcher, quote: (text: string) => string) =>
   `${plainName.test(matcher.name) ? matcher.name : quote(matcher.name)}${operator(matcher)}${quote(matcher.value)}`;
 export const formatMatcher = (matcher: Matcher) => formatWithQuotes(matcher, JSON.stringify);

@@ -1,7 +1,7 @@
 /* Components and hooks that several pages share. */
 import type { ComponentChildren, ComponentType } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { type Live, SESSION_EXPIRED, useTocsinApi } from "./api";
+import { type Live, SESSION_EXPIRED, retryFailures, useLive, useTocsinApi } from "./api";
 import { type Place, logIn, navigate, withParams } from "./router";
 import type { Labels, Mutes } from "./types";
 import { formatFullTime, formatTime, formatIso, formatRelative } from "./time";
@@ -13,6 +13,16 @@ export const LogInButton = () => (
   </button>
 );
 
+/* Repeats all requests that have failed, since they often share their cause. */
+export const RetryButton = ({ error }: { error: Error }) =>
+  error.message === SESSION_EXPIRED ? (
+    <LogInButton />
+  ) : (
+    <button type="button" onClick={retryFailures}>
+      Retry
+    </button>
+  );
+
 /* Renders the result of useLive(): a loading indicator, the data, or an error above any stale
  * data. */
 export function Loaded<T>({
@@ -22,17 +32,13 @@ export function Loaded<T>({
   live: Live<T>;
   children: (data: T) => ComponentChildren;
 }) {
-  const { data, error, at, reload } = live;
+  const { data, error, at } = live;
   return (
     <>
       {error && (
         <p class="trouble" role="alert">
           {data === undefined ? error.message : `As of ${formatTime(at, true)}: ${error.message}`}{" "}
-          {error.message === SESSION_EXPIRED ? (
-            <LogInButton />
-          ) : (
-            <button onClick={reload}>Retry</button>
-          )}
+          <RetryButton error={error} />
         </p>
       )}
       {data === undefined ? (
@@ -358,24 +364,30 @@ export function Graph({
   alerts?: Labels[];
 }) {
   const host = useRef<HTMLDivElement>(null);
+
+  // There may be no samples shortly after startup, so an empty graph is requested again.
+  const [attempts, setAttempts] = useState(0);
+  const key = JSON.stringify([expression, fired, alerts]);
+  const { data: draw, error } = useLive(
+    async (signal) => (await import("./alert_graph")).loadGraph(expression, fired, signal, alerts),
+    key,
+    0,
+    String(attempts),
+  );
   useEffect(() => {
-    let chart: { destroy: () => void } | undefined,
-      timer = 0;
-    const abort = new AbortController();
-    /* There may be no samples shortly after startup, so retry with backoff. */
-    const attempt = async (retryMs: number) => {
-      const { drawExpression } = await import("./alert_graph");
-      if (host.current && !abort.signal.aborted)
-        chart = await drawExpression(host.current, expression, fired, abort.signal, alerts);
-      if (!chart && !abort.signal.aborted)
-        timer = window.setTimeout(() => void attempt(retryMs * 3), retryMs);
-    };
-    void attempt(3000);
-    return () => {
-      clearTimeout(timer);
-      abort.abort();
-      chart?.destroy();
-    };
-  }, [expression, fired, JSON.stringify(alerts)]);
-  return <div ref={host} class="chart small" />;
+    if (draw !== null) return;
+    const timer = setTimeout(() => setAttempts(attempts + 1), 3000 * 3 ** Math.min(attempts, 6));
+    return () => clearTimeout(timer);
+  }, [draw, attempts]);
+  useEffect(() => draw?.(host.current!), [draw]);
+  return (
+    <>
+      {error && (
+        <p class="trouble" role="alert">
+          The graph could not be loaded: {error.message} <RetryButton error={error} />
+        </p>
+      )}
+      <div ref={host} class="chart small" />
+    </>
+  );
 }

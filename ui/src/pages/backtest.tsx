@@ -117,6 +117,12 @@ function Backtest({
   const id = param("id");
   const { status, isRunning, error } = useBacktest(id);
   const action = useAction();
+
+  // The error follows the buttons, which may be the last thing in view.
+  const buttons = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    if (error) buttons.current?.scrollIntoView({ block: "center" });
+  }, [error]);
   const input = JSON.stringify([rules, config, period, allRules]);
   const [started, setStarted] = useState<{ id: string; input: string; subject: string }>();
   const run = started?.id === id ? started : undefined;
@@ -234,7 +240,7 @@ function Backtest({
           />
           Include the other loaded groups
         </label>
-        <div class="inline">
+        <div class="inline" ref={buttons}>
           <button class="primary" disabled={isRunning || (selected < 0 && !rules)}>
             Run backtest
           </button>

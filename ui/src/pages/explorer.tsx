@@ -5,7 +5,14 @@
  * limit. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { getV1, postV1, useLive } from "../api";
-import { mergeEqualities, equals, quoteRegex, isSameMatcher, formatFilter } from "../matchers";
+import {
+  mergeEqualities,
+  equals,
+  quoteRegex,
+  isSameMatcher,
+  formatFilter,
+  isKeyword,
+} from "../matchers";
 import { Empty, Loaded, Paged } from "../parts";
 import type { Labels, Matcher, Series } from "../types";
 
@@ -24,7 +31,7 @@ function metadataOf(all: Metadata | undefined, name: string) {
 }
 
 const selectorOf = (name: string, matchers: Matcher[]) =>
-  /^[a-z_:][\w:]*$/i.test(name)
+  /^[a-z_:][\w:]*$/i.test(name) && !isKeyword(name)
     ? name + formatFilter(mergeEqualities(matchers))
     : formatFilter([equals("__name__", name), ...mergeEqualities(matchers)]);
 

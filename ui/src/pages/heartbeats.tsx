@@ -13,7 +13,7 @@ interface Heartbeat {
 
 export function Heartbeats() {
   const live = useTocsinApi<Heartbeat[]>("heartbeats");
-  if (!live.data?.length) return null;
+  if (!live.data?.length && !live.error) return null;
   return (
     <section class="card">
       <h1>Heartbeats</h1>

@@ -5,10 +5,18 @@ import { useLive, useTocsinApi } from "../api";
 import { filterParams, fromLabels } from "../matchers";
 import { Empty, LabelList, Loaded, Severity, Time } from "../parts";
 import { type Place, labelsLink, navigate, withParams } from "../router";
-import { formatDuration, formatTime, now } from "../time";
+import { formatTime, now } from "../time";
 import type { Labels, Session } from "../types";
 import { destinationName } from "../words";
-import { Controls, formatCount, getIncidents, periodOf, select } from "./history_parts";
+import {
+  Controls,
+  formatCount,
+  formatLength,
+  getIncidents,
+  isReversed,
+  periodOf,
+  select,
+} from "./history_parts";
 import { IncidentTimeline, Warnings, type Why, incidentWhyLink } from "./why";
 
 const REFRESH_MS = 30_000;
@@ -20,6 +28,7 @@ const OUTCOMES: Record<string, Record<string, string | null>> = {
   All: NO_OUTCOME,
   Notified: { ...NO_OUTCOME, outcome: "notified" },
   Muted: { ...NO_OUTCOME, outcome: "muted" },
+  Brief: { ...NO_OUTCOME, outcome: "brief" },
   Missed: { ...NO_OUTCOME, outcome: "missed" },
   Unknown: { ...NO_OUTCOME, outcome: "unknown" },
   Waiting: { ...NO_OUTCOME, outcome: "waiting" },
@@ -137,7 +146,7 @@ function DeliveryLine({ delivery }: { delivery: Delivery }) {
 function describeEnd({ firing, beganAt, endedAt }: Incident): string {
   if (firing) return ", still firing";
   if (!endedAt) return ", end unknown";
-  return ` to ${formatTime(endedAt, true)} (${formatDuration(Date.parse(endedAt) - Date.parse(beganAt))})`;
+  return ` to ${formatTime(endedAt, true)} (${formatLength(Date.parse(endedAt) - Date.parse(beganAt))})`;
 }
 
 interface PageProps {
@@ -264,30 +273,36 @@ export default function HistoryPage({ place, session }: PageProps) {
       { limit: String(PAGE_INCIDENTS) },
       signal,
     );
+  const hasPeriod = !isReversed(place, span);
+  const live = useLive(hasPeriod ? load : null, withParams(place, { open: null }), REFRESH_MS);
   return (
     <>
       <Controls place={place} span={span} hasSearch>
         <OutcomeFilter place={place} />
       </Controls>
-      <Loaded live={useLive(load, withParams(place, { open: null }), REFRESH_MS)}>
-        {(page) => (
-          <>
-            <Warnings warnings={page.warnings} />
-            {page.incidents.length > 0 && (
-              <IncidentList
-                place={place}
-                session={session}
-                page={page}
-                period={periodOf(place, span)}
-              />
-            )}
-            {page.incidents.length === 0 && (
-              <Empty title="No incidents match">Choose a longer period, or remove a filter.</Empty>
-            )}
-            <Pager place={place} page={page} />
-          </>
-        )}
-      </Loaded>
+      {hasPeriod && (
+        <Loaded live={live}>
+          {(page) => (
+            <>
+              <Warnings warnings={page.warnings} />
+              {page.incidents.length > 0 && (
+                <IncidentList
+                  place={place}
+                  session={session}
+                  page={page}
+                  period={periodOf(place, span)}
+                />
+              )}
+              {page.incidents.length === 0 && (
+                <Empty title="No incidents match">
+                  Choose a longer period, or remove a filter.
+                </Empty>
+              )}
+              <Pager place={place} page={page} />
+            </>
+          )}
+        </Loaded>
+      )}
     </>
   );
 }

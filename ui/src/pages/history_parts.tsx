@@ -8,7 +8,9 @@ import { type Place, navigate, withParams } from "../router";
 import { addStyles } from "../styles";
 import {
   DAY_MS,
+  HOUR_MS,
   formatDuration,
+  formatExactDuration,
   formatIso,
   formatTime,
   fromField,
@@ -63,6 +65,10 @@ export const ROWS_MAX = 200;
 
 export const formatCount = (count: number) => count.toLocaleString("en-US");
 
+/* Formats a duration. Below one hour, the seconds matter. */
+export const formatLength = (ms: number) =>
+  ms > 1000 && ms < HOUR_MS ? formatExactDuration(ms - (ms % 1000)) : formatDuration(ms);
+
 /* Returns the API parameters for the page's filter and for the named parameters of its URL. */
 export function apiParams(place: Place, names: string[], more: Record<string, string>) {
   const { matchers, search } = selectionOf(place.query);
@@ -103,6 +109,12 @@ export function periodOf(place: Place, span: string) {
   const to = Date.parse(place.params.get("to") ?? "") || now();
   const from = Date.parse(place.params.get("from") ?? "") || to - (parseDuration(span) ?? DAY_MS);
   return { from, to };
+}
+
+/* The pages request nothing for such a period, and Controls explains that. */
+export function isReversed(place: Place, span: string) {
+  const { from, to } = periodOf(place, span);
+  return from > to;
 }
 
 /* Requests a page of the incidents that the selection has. */
@@ -211,6 +223,7 @@ export function Controls({
         <TimeField place={place} name="to" span={span} />
         {children}
       </div>
+      {isReversed(place, span) && <ErrorMessage text="From must be before To." />}
       {!parseDuration(span) && (
         <ErrorMessage text={`The period “${span}” is not a duration such as 6h or 30d.`} />
       )}
@@ -227,7 +240,7 @@ export function Coverage({ report }: { report: Report }) {
   return (
     <p class="coverage">
       From <Time at={from} seconds={isShort} /> to <Time at={to} seconds={isShort} />
-      {!isShort && ` (${formatDuration(length)})`}.{" "}
+      {!isShort && ` (${formatLength(length)})`}.{" "}
       {shortened && !full && "The history has no older events. "}
       <span class="warn">
         {shortened &&

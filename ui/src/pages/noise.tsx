@@ -6,7 +6,7 @@ import { useState } from "preact/hooks";
 import { get, useLive } from "../api";
 import { Empty, Loaded } from "../parts";
 import type { Place } from "../router";
-import { HOUR_MS, formatDuration, formatExactDuration } from "../time";
+import { formatDuration } from "../time";
 import {
   type Ranking,
   type Report,
@@ -20,7 +20,9 @@ import {
   TimeAxis,
   apiParams,
   formatCount,
+  formatLength,
   getIncidents,
+  isReversed,
   select,
   selectionLink,
 } from "./history_parts";
@@ -32,11 +34,8 @@ const CHART_RECEIVERS_MAX = 5;
 /* The least height of a bar, in percent, so that a storm does not hide the other periods. */
 const BAR_HEIGHT_MIN = 3;
 
-/* Formats a duration that is 0 if it does not apply. Below one hour, the seconds matter. */
-function formatOptional(ms: number) {
-  if (!ms) return "–";
-  return ms > 1000 && ms < HOUR_MS ? formatExactDuration(ms - (ms % 1000)) : formatDuration(ms);
-}
+/* Formats a duration that is 0 if it does not apply. */
+const formatOptional = (ms: number) => (ms ? formatLength(ms) : "–");
 
 interface Column {
   sort: string;
@@ -299,8 +298,9 @@ export default function NoisePage({ place }: { place: Place }) {
   });
 
   // The previous report stays on the page while one with another order or limit loads.
+  const hasPeriod = !isReversed(place, span);
   const live = useLive(
-    (signal) => get<Report>("api/v2/tocsin/noise?" + params, signal),
+    hasPeriod ? (signal) => get<Report>("api/v2/tocsin/noise?" + params, signal) : null,
     selectionLink("noise", place),
     REFRESH_MS,
     params.toString(),
@@ -309,39 +309,41 @@ export default function NoisePage({ place }: { place: Place }) {
   return (
     <>
       <Controls place={place} span={span} />
-      <Loaded live={live}>
-        {(report) => (
-          <>
-            <Coverage report={report} />
-            <Outcomes place={place} span={span} report={report} />
-            {report.total.notifications ? (
-              <Chart place={place} report={report} />
-            ) : (
-              <Empty title="No notifications are recorded for this period">
-                Choose a longer period, or remove a filter.
-              </Empty>
-            )}
-            <RankingTable
-              place={place}
-              noun="alert name"
-              ranking={report.alerts}
-              columns={place.params.has("receiver") ? COLUMNS : [...COLUMNS, FIRING_TIME]}
-              link={(name) => <NameLink place={place} name={name} span={span} />}
-              expand={expand}
-            />
-            <RankingTable
-              place={place}
-              noun="receiver"
-              ranking={report.receivers}
-              columns={COLUMNS}
-              link={(receiver) => (
-                <a href={selectionLink("noise", place, { receiver })}>{receiver}</a>
+      {hasPeriod && (
+        <Loaded live={live}>
+          {(report) => (
+            <>
+              <Coverage report={report} />
+              <Outcomes place={place} span={span} report={report} />
+              {report.total.notifications ? (
+                <Chart place={place} report={report} />
+              ) : (
+                <Empty title="No notifications are recorded for this period">
+                  Choose a longer period, or remove a filter.
+                </Empty>
               )}
-              expand={expand}
-            />
-          </>
-        )}
-      </Loaded>
+              <RankingTable
+                place={place}
+                noun="alert name"
+                ranking={report.alerts}
+                columns={place.params.has("receiver") ? COLUMNS : [...COLUMNS, FIRING_TIME]}
+                link={(name) => <NameLink place={place} name={name} span={span} />}
+                expand={expand}
+              />
+              <RankingTable
+                place={place}
+                noun="receiver"
+                ranking={report.receivers}
+                columns={COLUMNS}
+                link={(receiver) => (
+                  <a href={selectionLink("noise", place, { receiver })}>{receiver}</a>
+                )}
+                expand={expand}
+              />
+            </>
+          )}
+        </Loaded>
+      )}
     </>
   );
 }

@@ -36,10 +36,26 @@ interface Draft {
   text: string;
 }
 
+/* Returns a key for each panel, and a function that announces the removal of one. A panel keeps its
+ * key, and so its editor's undo history, when another one is removed or comes back. */
+function usePanelKeys(panels: Panel[]): [object[], (i: number) => void] {
+  const known = useRef<{ expr: string }[]>([]);
+  if (known.current.length !== panels.length) {
+    const unused = [...known.current];
+    known.current = panels.map(({ expr }) => {
+      const at = unused.findIndex((key) => key.expr === expr);
+      return at < 0 ? { expr } : unused.splice(at, 1)[0];
+    });
+  }
+  known.current.forEach((key, i) => (key.expr = panels[i].expr));
+  return [known.current, (i) => (known.current = known.current.filter((_, k) => k !== i))];
+}
+
 export default function QueryPage({ place }: { place: Place }) {
   const panels = panelsOf(place.params);
   const [drafts, setDrafts] = useState<(Draft | undefined)[]>([]);
-  const evaluatedAt = useRef<number[]>([]).current;
+  const [keys, removeKey] = usePanelKeys(panels);
+  const evaluatedAt = useRef(new WeakMap<object, number>()).current;
   const texts = panels.map(({ expr }, i) => (drafts[i]?.base === expr ? drafts[i].text : expr));
   useUnsaved(panels.some(({ expr }, i) => texts[i].trim() && texts[i] !== expr));
 
@@ -56,22 +72,25 @@ export default function QueryPage({ place }: { place: Place }) {
   const urlWith = (i: number, changes: Partial<Panel>) =>
     urlOf(panels.map((panel, k) => (k === i ? { ...panel, expr: texts[i], ...changes } : panel)));
   const remove = (i: number) => {
+    removeKey(i);
     setDrafts(drafts.filter((_, k) => k !== i));
     navigate(urlOf(panels.filter((_, k) => k !== i)));
   };
   const permalink = () =>
     absoluteUrl(
-      urlOf(panels.map((panel, i) => ({ ...panel, expr: texts[i], end: evaluatedAt[i] }))),
+      urlOf(
+        panels.map((panel, i) => ({ ...panel, expr: texts[i], end: evaluatedAt.get(keys[i])! })),
+      ),
     );
   return (
     <>
       {panels.map((panel, i) => (
         <QueryPanel
-          key={i}
+          key={keys[i]}
           panel={panel}
           text={texts[i]}
           setText={(text) => setText(i, text)}
-          setEvaluatedAt={(at) => (evaluatedAt[i] = at)}
+          setEvaluatedAt={(at) => evaluatedAt.set(keys[i], at)}
           urlWith={(changes) => urlWith(i, changes)}
           remove={panels.length > 1 ? () => remove(i) : undefined}
         />
@@ -264,7 +283,11 @@ function QueryPanel({
           {error}
         </p>
       )}
-      {[...(response?.warnings ?? []), ...(response?.infos ?? [])].map((warning) => (
+      {[
+        ...(response?.warnings ?? []),
+        ...(response?.infos ?? []),
+        ...(outcome?.omissions ?? []),
+      ].map((warning) => (
         <p class="warn">{warning}</p>
       ))}
       {renderResult()}

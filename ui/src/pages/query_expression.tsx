@@ -2,6 +2,7 @@
  * downloaded. */
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { createEditor } from "../editor";
+import { ErrorMessage } from "../parts";
 import { MetricsExplorer } from "./explorer";
 
 export function Expression(props: {
@@ -13,6 +14,7 @@ export function Expression(props: {
   const host = useRef<HTMLDivElement>(null);
   const [editor, setEditor] = useState<ReturnType<typeof createEditor>>();
   const [exploring, setExploring] = useState(false);
+  const [failure, setFailure] = useState("");
   const latest = useRef(props);
   latest.current = props;
 
@@ -26,6 +28,7 @@ export function Expression(props: {
       created = module.createEditor(host.current, latest.current.text, {
         run: (expr) => latest.current.run(expr),
         changed: (expr) => latest.current.setText(expr),
+        completed: setFailure,
       });
       setEditor(created);
     });
@@ -70,6 +73,7 @@ export function Expression(props: {
         </button>
         <button class="primary">Run</button>
       </form>
+      <ErrorMessage text={failure && `The suggestions are incomplete: ${failure}`} />
       {exploring && <MetricsExplorer insert={insert} close={() => setExploring(false)} />}
     </>
   );

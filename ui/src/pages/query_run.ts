@@ -20,6 +20,7 @@ export interface Outcome {
   response?: ApiResponse<QueryResult>;
   error?: string;
   exemplars?: Exemplar[];
+  omissions?: string[]; // what could not be loaded beside the response
   isCanceled?: true;
   total?: number | null; // the result of countSeries(), if the response may lack series
   seconds: number;
@@ -62,11 +63,15 @@ export function useQuery(panel: Panel, step: number, runCount: number) {
             abort.signal,
           );
     /* The graph is still useful if the exemplars cannot be loaded. */
+    const omissions: string[] = [];
     const exemplars =
       tab === "graph" && hasExemplars
         ? postV1<{ exemplars: Exemplar[] }[]>("query_exemplars", range, abort.signal).then(
             (response) => response.data.flatMap((s) => s.exemplars),
-            () => [],
+            (e: Error) => {
+              omissions.push(`The exemplars could not be loaded: ${e.message}`);
+              return [];
+            },
           )
         : [];
     const total = response.then(({ data }) =>
@@ -75,7 +80,7 @@ export function useQuery(panel: Panel, step: number, runCount: number) {
         : undefined,
     );
     Promise.all([response, exemplars, total]).then(
-      ([response, exemplars, total]) => finish({ response, exemplars, total }),
+      ([response, exemplars, total]) => finish({ response, exemplars, omissions, total }),
       (e: Error) => finish({ error: e.message }),
     );
     return () => abort.abort();

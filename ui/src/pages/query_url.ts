@@ -43,10 +43,16 @@ export function panelsOf(params: URLSearchParams): Panel[] {
     const yMin = parseFloat(param("y_axis_min") ?? "");
     const range = param("range_input") || "1h";
     const tab = param("tab");
-    const end = param("end_input") || param("moment_input") || "";
+    const isGraph = tab === "0" || tab === "graph";
+
+    // Prometheus keeps a time for each tab in its links.
+    const end =
+      param(isGraph ? "end_input" : "moment_input") ||
+      param(isGraph ? "moment_input" : "end_input") ||
+      "";
     panels.push({
       expr: param("expr") ?? "",
-      tab: tab === "0" || tab === "graph" ? "graph" : "table",
+      tab: isGraph ? "graph" : "table",
       range: parseDuration(range) || HOUR_MS,
       invalidRange: parseDuration(range) ? undefined : range,
       end: parseEnd(end),

@@ -22,6 +22,7 @@ interface Integration {
   sendResolved: boolean;
   error?: string;
   templateError?: string;
+  substitute?: true; // the fields and the last request are those of a substitute
   fields: Record<string, string>;
   requests: { method: string; url: string; body: string; status?: number; response?: string }[];
 }
@@ -245,6 +246,7 @@ function Report({
       {resolved && !integration.sendResolved && (
         <p class="warn">send_resolved is false, so real resolutions are not sent.</p>
       )}
+      {integration.substitute && <p class="warn">An alert gets this substitute:</p>}
       {hasMessage(fields) && <Message integration={name} fields={fields} resolved={resolved} />}
       {Object.keys(fields).length > 0 && (
         <details>

@@ -1,6 +1,6 @@
-/* The Rules page. It lists the rule groups with their timing, and the rules of each in the order of
- * evaluation. Groups with failing, firing or pending rules come first. A rule's alerts are loaded
- * when it is expanded. */
+/* The Rules page. It lists the rule groups with their timing, and the rules of each. A rule that the
+ * search names comes first, and then the failing, firing and pending ones. The others keep the order
+ * of evaluation. A rule's alerts are loaded when it is expanded. */
 import "../preloaded";
 import { useState } from "preact/hooks";
 import { getV1, useLive } from "../api";
@@ -45,8 +45,6 @@ const hasState = (rule: Rule, state: string) =>
     : stateOf(rule) === state || (isActive(rule) && rule.state === state);
 const NAMES: Record<string, string> = { err: "failing", "no-series": "without series" };
 const stateName = (state: string) => NAMES[state] ?? state;
-const urgency = (rules: Rule[]) =>
-  rules.reduce((least, rule) => Math.min(least, ORDER.indexOf(stateOf(rule))), ORDER.length);
 
 /* If the page lists more rules than this, groups that need no attention start collapsed. */
 const EXPANDED_RULES_MAX = 40;
@@ -62,7 +60,10 @@ const Evaluation = ({ of }: { of: Rule | RuleGroup }) =>
   );
 
 export default function RulesPage({ place, session }: { place: Place; session: Session }) {
-  const isFound = searchFor(place.params.get("search"));
+  const search = place.params.get("search")?.trim() ?? "";
+  const isFound = searchFor(search);
+  const rankOf = (rule: Rule) =>
+    ORDER.indexOf(stateOf(rule)) - (rule.name === search ? ORDER.length : 0);
   const wanted = [...place.params.getAll("state"), ...place.params.getAll("health")];
   const live = useLive(
     (signal) =>
@@ -119,10 +120,12 @@ export default function RulesPage({ place, session }: { place: Place; session: S
           const sections = data.groups
             .map((group) => ({
               group,
-              shown: group.rules.filter((rule) => matchesFilter({ rule, group })),
+              shown: group.rules
+                .filter((rule) => matchesFilter({ rule, group }))
+                .sort((a, b) => rankOf(a) - rankOf(b)),
             }))
             .filter(({ shown }) => shown.length)
-            .sort((a, b) => urgency(a.shown) - urgency(b.shown));
+            .sort((a, b) => rankOf(a.shown[0]) - rankOf(b.shown[0]));
           const isShort = sections.flatMap((section) => section.shown).length <= EXPANDED_RULES_MAX;
           return sections.length ? (
             <Paged items={sections} as="div">
@@ -131,7 +134,7 @@ export default function RulesPage({ place, session }: { place: Place; session: S
                   key={JSON.stringify([group.file, group.name])}
                   group={group}
                   shown={shown}
-                  startsOpen={isShort || urgency(shown) <= ORDER.indexOf("pending")}
+                  startsOpen={isShort || rankOf(shown[0]) <= ORDER.indexOf("pending")}
                   countOf={countOf}
                   session={session}
                 />

@@ -21,19 +21,46 @@ function SharedErrors({ targets, place }: { targets: Target[]; place: Place }) {
   }
   const mostCommon = [...shared.values()]
     .filter((s) => s.count > 2)
-    .sort((a, b) => b.count - a.count)
-    .slice(0, 5);
+    .sort((a, b) => b.count - a.count);
   return (
-    <>
-      {mostCommon.map(({ pool, search, count }) => (
+    <Paged items={mostCommon} size={5} as="div">
+      {({ pool, search, count }) => (
         <p>
           <a class="trouble" href={withParams(place, { pool, search })}>
             {search}: {count} of pool {pool}
           </a>
         </p>
-      ))}
-    </>
+      )}
+    </Paged>
   );
+}
+
+/* Returns the test of the Service discovery page for a search. */
+function discoverySearch(search: string | null) {
+  const isFound = searchFor(search);
+  return ({ discoveredLabels, labels }: { discoveredLabels: Labels; labels?: Labels | null }) =>
+    isFound(JSON.stringify([discoveredLabels, labels]), {
+      instance: discoveredLabels.__address__,
+      ...discoveredLabels,
+      ...labels,
+    });
+}
+
+/* Says that a search also finds dropped targets, which an active one with a similar name would hide.
+ * Their list can be large, so it is not refreshed. */
+function DroppedMatches({ pool, search }: { pool: string; search: string }) {
+  const query = new URLSearchParams({ state: "dropped", ...(pool && { scrapePool: pool }) });
+  const { data } = useLive((signal) => getV1<Targets>("targets?" + query, signal), pool, 0);
+  const count = data?.data.droppedTargets.filter(discoverySearch(search)).length;
+  return count ? (
+    <p class="warn">
+      The search also matches {count === 1 ? "1 target" : `${count} targets`} that relabeling
+      dropped.{" "}
+      <a href={"service-discovery?" + new URLSearchParams({ pool, search, state: "dropped" })}>
+        See why
+      </a>
+    </p>
+  ) : null;
 }
 
 export function TargetsPage({ place }: { place: Place }) {
@@ -105,6 +132,7 @@ export function TargetsPage({ place }: { place: Place }) {
           <a href={"service-discovery?" + new URLSearchParams({ pool })}>See why</a>
         </p>
       )}
+      {search.trim() && !isUnknownPool && <DroppedMatches pool={pool} search={search} />}
       <SharedErrors targets={live.data?.data.activeTargets ?? []} place={place} />
       <Loaded live={live}>
         {({ data }) => {
@@ -277,20 +305,21 @@ function describeCounts(targets: Targets, pool: string): string {
 
 export function DiscoveryPage({ place }: { place: Place }) {
   const pool = place.params.get("pool") ?? "";
-  const isFound = searchFor(place.params.get("search")),
+  const isFound = discoverySearch(place.params.get("search")),
     states = place.params.getAll("state");
   const matchesFilter = (target: { discoveredLabels: Labels; labels: Labels | null }) =>
-    (!states.length || states.includes(target.labels ? "active" : "dropped")) &&
-    isFound(JSON.stringify([target.discoveredLabels, target.labels]), {
-      instance: target.discoveredLabels.__address__,
-      ...target.discoveredLabels,
-      ...target.labels,
-    });
+    (!states.length || states.includes(target.labels ? "active" : "dropped")) && isFound(target);
   const query = new URLSearchParams({ invalid: "true", ...(pool && { scrapePool: pool }) });
   const live = useLive(
     (signal) => getV1<Targets>("targets?" + query, signal),
     "discovery?" + query,
   );
+  const { activeTargets = [], droppedTargets = [], invalidTargets = [] } = live.data?.data ?? {};
+  const all = [
+    ...[...invalidTargets, ...droppedTargets].map((target) => ({ ...target, labels: null })),
+    ...activeTargets,
+  ];
+  const listed = all.filter(matchesFilter);
   return (
     <Loaded live={live}>
       {({ data }) => (
@@ -305,19 +334,15 @@ export function DiscoveryPage({ place }: { place: Place }) {
               <a href={withParams(place, { pool: null, state: null })}>Show the others</a>
             </p>
           )}
-          <ul class="rows">
-            <Paged
-              items={[
-                ...[...(data.invalidTargets ?? []), ...data.droppedTargets].map((target) => ({
-                  ...target,
-                  labels: null as Labels | null,
-                })),
-                ...data.activeTargets,
-              ].filter(matchesFilter)}
-            >
-              {(target) => <DiscoveredTarget target={target} />}
-            </Paged>
-          </ul>
+          {listed.length > 0 ? (
+            <ul class="rows">
+              <Paged items={listed}>{(target) => <DiscoveredTarget target={target} />}</Paged>
+            </ul>
+          ) : (
+            <Empty title={all.length ? "No target matches" : "No targets were discovered"}>
+              {all.length ? "Clear the search." : "Check scrape_configs in the configuration."}
+            </Empty>
+          )}
         </>
       )}
     </Loaded>

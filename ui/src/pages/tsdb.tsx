@@ -3,6 +3,7 @@ import "../preloaded";
 import { getV1, useLive } from "../api";
 import { equals, formatFilter } from "../matchers";
 import { Loaded, Time } from "../parts";
+import { now } from "../time";
 import type { Matcher } from "../types";
 
 interface Stat {
@@ -22,12 +23,19 @@ interface Tsdb {
   memoryInBytesByLabelName: Stat[];
   seriesCountByLabelValuePair: Stat[];
 }
-const topSeriesLink = (by: string, matcher: Matcher) =>
-  `query?g0.expr=${encodeURIComponent(`sort_desc(topk(20, count by (${by}) (${formatFilter([matcher])})))`)}&g0.tab=table`;
-const seriesWithLabel = (label: string) =>
-  topSeriesLink("__name__", { ...equals(label, ""), isEqual: false });
+
+/* The statistics include the series that have ended since `sinceMs`, so the query does too. */
+function topSeriesLink(by: string, matcher: Matcher, sinceMs: number) {
+  const minutes = Math.ceil(Math.max(now() - sinceMs, 0) / 60_000) + 5;
+  const series = `last_over_time(${formatFilter([matcher])}[${minutes}m])`;
+  return `query?g0.expr=${encodeURIComponent(`sort_desc(topk(20, count by (${by}) (${series})))`)}&g0.tab=table`;
+}
+
 export function TsdbPage() {
   const live = useLive((signal) => getV1<Tsdb>("status/tsdb?limit=20", signal), "tsdb");
+  const sinceMs = live.data?.data.headStats.minTime ?? 0;
+  const seriesWithLabel = (label: string) =>
+    topSeriesLink("__name__", { ...equals(label, ""), isEqual: false }, sinceMs);
   return (
     <Loaded live={live}>
       {({ data: tsdb }) => (
@@ -47,7 +55,7 @@ export function TsdbPage() {
             <Bars
               title="Series by metric"
               stats={tsdb.seriesCountByMetricName}
-              link={(name) => topSeriesLink("job, instance", equals("__name__", name))}
+              link={(name) => topSeriesLink("job, instance", equals("__name__", name), sinceMs)}
             />
             <Bars
               title="Values by label"
@@ -66,6 +74,7 @@ export function TsdbPage() {
                 topSeriesLink(
                   "__name__",
                   equals(name.split("=")[0], name.slice(name.indexOf("=") + 1)),
+                  sinceMs,
                 )
               }
             />

@@ -32,7 +32,9 @@ export interface Why {
   summary: string;
   labels: Labels;
   annotations?: Labels;
+  annotationsOmitted?: number;
   generatorURL?: string;
+  matchesTotal?: number; // absent if all matching alerts are explained
   incident?: { beganAt: string };
   steps: Step[];
   timeline: { at: string; event: string; text: string }[];
@@ -71,6 +73,9 @@ function IncidentText({ why, session }: { why: Why; session: Session }) {
           <LinkedText text={text} />
         </div>
       ))}
+      {why.annotationsOmitted && (
+        <p class="dim">Annotations that were too large for the history: {why.annotationsOmitted}</p>
+      )}
       <p class="incident-links">
         <AnnotationLinks annotations={annotations} />
         {timeline.length > 0 && (
@@ -193,88 +198,104 @@ export function Explanations({
 
   // A made-up alert has only the labels of the exact matchers.
   const inexact = matchers.find((matcher) => operator(matcher) !== "=");
+  const live = useTocsinApi<Why[]>("why?" + params);
+  const total = live.data?.[0]?.matchesTotal;
   return (
-    <Loaded live={useTocsinApi<Why[]>("why?" + params)}>
-      {(all) =>
-        all.map((explanation) =>
-          inexact && (explanation.notFound || isNew) ? (
-            <p>
-              <ErrorMessage
-                text={`No known alert matches. To explain a made-up one, replace ${formatMatcher(inexact)} with a value, as in ${inexact.name}="value".`}
-              />
-            </p>
-          ) : (
-            <article class="card">
-              <h2>{alertText(explanation.labels)}</h2>
+    <>
+      {total && (
+        <p class="warn">
+          {total} alerts match, and {live.data!.length} are shown, the worst first. Add matchers, or{" "}
+          <a href={`#/history?span=30d&filter=${encodeURIComponent(formatFilter(matchers))}`}>
+            list all in the history
+          </a>
+          .
+        </p>
+      )}
+      <Loaded live={live}>
+        {(all) =>
+          all.map((explanation) =>
+            inexact && (explanation.notFound || isNew) ? (
               <p>
-                <ServerText text={explanation.summary} />
-                {explanation.similarName && (
+                <ErrorMessage
+                  text={`No known alert matches. To explain a made-up one, replace ${formatMatcher(inexact)} with a value, as in ${inexact.name}="value".`}
+                />
+              </p>
+            ) : (
+              <article class="card">
+                <h2>{alertText(explanation.labels)}</h2>
+                <p>
+                  <ServerText text={explanation.summary} />
+                  {explanation.similarName && (
+                    <>
+                      {" "}
+                      <a
+                        href={labelsLink("why", {
+                          ...explanation.labels,
+                          alertname: explanation.similarName,
+                        })}
+                      >
+                        Did you mean {explanation.similarName}?
+                      </a>
+                    </>
+                  )}
+                </p>
+                <LabelList labels={explanation.labels} />
+                <ol class="steps">
+                  {explanation.steps.map((step) => (
+                    <li class={step.ok === false ? "stop" : ""}>
+                      <span aria-hidden="true">{shapeOf(step)}</span> <b>{step.step}</b>{" "}
+                      <span>
+                        <ServerText
+                          text={step.step === "route" ? plainRoute(step.text) : step.text}
+                        />
+                        {step.route !== undefined && (
+                          <>
+                            {" "}
+                            · <a href={"config?route=" + step.route}>in the configuration</a>
+                          </>
+                        )}
+                        {step.beganAt && (
+                          <>
+                            {" "}
+                            ·{" "}
+                            <a href={incidentWhyLink(explanation.labels, step.beganAt)}>explain</a>
+                          </>
+                        )}
+                        {step.step === "rule" && (
+                          <>
+                            {" "}
+                            ·{" "}
+                            <a
+                              href={
+                                "rules?search=" + encodeURIComponent(explanation.labels.alertname)
+                              }
+                            >
+                              show rule
+                            </a>
+                          </>
+                        )}
+                      </span>
+                    </li>
+                  ))}
+                </ol>
+                {explanation.timeline.length > 0 && (
                   <>
-                    {" "}
-                    <a
-                      href={labelsLink("why", {
-                        ...explanation.labels,
-                        alertname: explanation.similarName,
-                      })}
-                    >
-                      Did you mean {explanation.similarName}?
-                    </a>
+                    <h3>Timeline</h3>
+                    <IncidentTimeline why={explanation} session={session} />
                   </>
                 )}
-              </p>
-              <LabelList labels={explanation.labels} />
-              <ol class="steps">
-                {explanation.steps.map((step) => (
-                  <li class={step.ok === false ? "stop" : ""}>
-                    <span aria-hidden="true">{shapeOf(step)}</span> <b>{step.step}</b>{" "}
-                    <span>
-                      <ServerText
-                        text={step.step === "route" ? plainRoute(step.text) : step.text}
-                      />
-                      {step.route !== undefined && (
-                        <>
-                          {" "}
-                          · <a href={"config?route=" + step.route}>in the configuration</a>
-                        </>
-                      )}
-                      {step.beganAt && (
-                        <>
-                          {" "}
-                          · <a href={incidentWhyLink(explanation.labels, step.beganAt)}>explain</a>
-                        </>
-                      )}
-                      {step.step === "rule" && (
-                        <>
-                          {" "}
-                          ·{" "}
-                          <a
-                            href={
-                              "rules?search=" + encodeURIComponent(explanation.labels.alertname)
-                            }
-                          >
-                            show rule
-                          </a>
-                        </>
-                      )}
-                    </span>
-                  </li>
-                ))}
-              </ol>
-              {explanation.timeline.length > 0 && (
-                <>
-                  <h3>Timeline</h3>
-                  <IncidentTimeline why={explanation} session={session} />
-                </>
-              )}
-              <Warnings warnings={explanation.warnings} />
-              <p>
-                <a href={labelsLink("history", explanation.labels) + "&span=30d"}>Alert history</a>{" "}
-                · <a href={labelsLink("routes", explanation.labels)}>Routing tree</a>
-              </p>
-            </article>
-          ),
-        )
-      }
-    </Loaded>
+                <Warnings warnings={explanation.warnings} />
+                <p>
+                  <a href={labelsLink("history", explanation.labels) + "&span=30d"}>
+                    Alert history
+                  </a>{" "}
+                  · <a href={labelsLink("routes", explanation.labels)}>Routing tree</a>
+                </p>
+              </article>
+            ),
+          )
+        }
+      </Loaded>
+    </>
   );
 }
