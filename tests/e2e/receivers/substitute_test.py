@@ -468,7 +468,8 @@ def test_receiver_test_and_shadow_report_a_failed_template():
     services, address = Services(("discord", {"title": BROKEN})), f"127.0.0.1:{free_port()}"
     production = start_member(services.config(), address, binary=TOCSIN)
     code, out, _ = send_test(production)
-    assert code == 1 and "Missing" in out and not services.requests
+    assert code == 1 and "Missing" in out and "a substitute takes its place" in out
+    assert len(services.requests[0]) == 1
 
     shadow = start_shadow(services.config(), [address])
     post_alerts(shadow.port, *outage(1))

@@ -376,7 +376,7 @@ def test_rules_are_listed_by_group_with_problems_first(browser, port):
     browser.load(port, "rules")
     browser.see("found duplicate series", "every 2s, took", "every 1s, took", "40 inactive")
     assert browser.texts(".rule-group h2") == ["broken", "healthy"]
-    assert browser.texts(".row .name b") == ["first", "ambiguous"]
+    assert browser.texts(".row .name b") == ["ambiguous", "first"]
     assert_usable(browser)
     browser.press("h2 button", "healthy")
     browser.see("Calm39")
