@@ -15,7 +15,7 @@ from harness.base import (
     wait_for,
 )
 from harness.oncall_lib import rotation
-from harness.ui_lib import SCROLL_TO_CENTER, Keys, SharedServer, acknowledge, browser_of
+from harness.ui_lib import Keys, SharedServer, acknowledge, browser_of
 
 pytestmark = [pytest.mark.extended, pytest.mark.busy]
 
@@ -130,16 +130,19 @@ def settled_requests(browser):
 
 
 def see_error(browser):
-    """An error within the page may need scrolling, like the content that it replaces."""
+    """An error within the page may need scrolling, like the content that it replaces. Each attempt
+    scrolls, because a graph above it may still appear."""
     script = """const [text] = arguments;
-        return [...document.querySelectorAll('body *')].findLast(
-            (e) => e.checkVisibility() && e.innerText?.includes(text)).closest('p, div')"""
+        const error = [...document.querySelectorAll('body *')].findLast(
+            (e) => e.checkVisibility() && e.innerText?.includes(text))?.closest('p, div');
+        if (!error) return false;
+        error.scrollIntoView({block: 'center'});
+        const box = error.getBoundingClientRect(), x = box.left + box.width / 2;
+        return box.left >= 0 && box.right <= innerWidth &&
+            [box.top + 4, box.bottom - 4].every((y) => error.contains(document.elementFromPoint(x, y)))"""
     for is_phone in (True, False):
         browser.phone(is_phone)
-        browser.see(ERROR)
-        element = browser.driver.execute_script(script, ERROR)
-        browser.driver.execute_script(SCROLL_TO_CENTER, element)
-        browser.see_in_view(element.tag_name, ERROR)
+        wait_for("the error in view", lambda: browser.driver.execute_script(script, ERROR))
 
 
 @pytest.fixture(scope="module")
