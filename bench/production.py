@@ -17,8 +17,8 @@ refresh of every dashboard query; rss_ratio compares mean RSS in the rules phase
 Exit status: 0 passed, 1 a ratio is below its minimum, 2 the run is invalid (for example, the servers did unequal work).
 
 Needs Linux, pgrep and openssl; PyYAML only for YAML in --rules. The defaults take ten minutes and 4 GiB.
-Smoke test: --nodes 2 --interval 5 --seconds 15 --history 5. aged.py adds old blocks and native histograms.
-Not covered: Kubernetes service discovery, HTTP/2. Values are generated, so disk usage is not reported.
+Smoke test: --nodes 2 --interval 5 --seconds 15 --history 5.
+Not covered: Kubernetes service discovery, HTTP/2, old blocks, native histograms. Values are generated, so disk usage is not reported.
 """
 
 import argparse

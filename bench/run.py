@@ -2,7 +2,7 @@
 """./dev bench NAME [--quick]: runs tocsin and the upstream program on the same workload.
 
 Both run in the same session, so their ratio is more reliable than the absolute numbers. `all` runs
-every benchmark that has an upstream program to compare with.
+both `alerting` and `storm`.
 """
 
 import argparse
@@ -13,7 +13,6 @@ import shutil
 BENCHMARKS = {
     "alerting": ["alerting", "quiet"],
     "storm": ["storm"],
-    "backtest": ["backtest"],
     "all": ["alerting", "quiet", "storm"],
 }
 
@@ -23,12 +22,7 @@ def main():
     parser.add_argument("name", choices=BENCHMARKS)
     parser.add_argument("--bin", required=True)
     parser.add_argument("--quick", action="store_true")
-    parser.add_argument(
-        "--only",
-        default="",
-        help="run only the parts whose title contains this text (backtest), "
-        "or only this program (alerting, storm)",
-    )
+    parser.add_argument("--only", default="", help="run only this program")
     parser.add_argument(
         "--alertmanager",
         default=shutil.which("prometheus-alertmanager") or shutil.which("alertmanager"),

@@ -360,13 +360,6 @@ foreach(source IN LISTS sources)
   endif()
 endforeach()
 
-# ---- Load generators: bench/<name>.c. They are built by name and are not tests. ----
-file(GLOB sources CONFIGURE_DEPENDS bench/*.c)
-foreach(source IN LISTS sources)
-  get_filename_component(name ${source} NAME_WE)
-  add_test_program(bench_${name} bench ${source} ${ALL_LIBRARIES})
-endforeach()
-
 # The TSan and fuzz builds need no documentation generator and no command-line client.
 if(BUILD_KIND MATCHES "tsan|fuzz")
   set_target_properties(gen_docs tocsinctl PROPERTIES EXCLUDE_FROM_ALL TRUE)

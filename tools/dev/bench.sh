@@ -6,20 +6,11 @@ run_benchmark() {
     setup_build openssl:openssl procps:pgrep
     setup_python
     unpack_peers
-    build release tocsin tocsinctl bench_aged_blocks
+    build release tocsin tocsinctl
     cd "$caller_directory" || exit
-    if [[ ${1:-} = production && " $* " = *" --aged "* ]]; then
-        exec python3 "$root/bench/aged.py" --tocsin "$root/build/release/tocsin" \
-            --generator "$root/build/release/bench/bench_aged_blocks" \
-            --prometheus "$(command -v prometheus)" "${@:2}"
-    fi
     if [ "${1:-}" = compare ]; then
         install iproute2:ip linux-perf:perf
         exec python3 "$root/bench/compare.py" --tocsin "$root/build/release/tocsin" "${@:2}"
-    fi
-    if [ "${1:-}" = catch-up ]; then
-        exec python3 "$root/bench/catch_up.py" --tocsin "$root/build/release/tocsin" \
-            --generator "$root/build/release/bench/bench_aged_blocks" "${@:2}"
     fi
     if [ "${1:-}" = production ] || [ "${1:-}" = scale ]; then
         exec python3 "$root/bench/$1.py" --tocsin "$root/build/release/tocsin" \
