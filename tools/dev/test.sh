@@ -213,6 +213,7 @@ summarize() {
 }
 
 # test_kubernetes [PYTEST_OPTION...] uses an existing cluster only if an option names its kubeconfig.
+# The temporary cluster runs the image of the release in TOCSIN_DIST, or else of the current build.
 test_kubernetes() {
     local cluster=tests/kubernetes/cluster
     fetch_tools "$python"
@@ -234,13 +235,14 @@ test_kubernetes() {
     fi
     setup_build "${cluster_packages[@]}" umoci:umoci
     build release tocsin
-    tools/release --formats=image build/kubernetes/dist build/release
+    local dist=${TOCSIN_DIST:-$root/build/kubernetes/dist}
+    [ -n "${TOCSIN_DIST:-}" ] || tools/release --formats=image "$dist" build/release
     export KUBE_HOME=$root/build/kubernetes
     "$cluster" install
     "$cluster" down # A run that was killed leaves its cluster behind.
     trap 'tests/kubernetes/cluster down' EXIT
     "$cluster" up
-    "$cluster" load "$KUBE_HOME/dist/tocsin-0.1.0-linux-$(dpkg --print-architecture).oci.tar"
+    "$cluster" load "$dist/tocsin-0.1.0-linux-$(dpkg --print-architecture).oci.tar"
     "$cluster" run "${pytest[@]}" --kubeconfig="$KUBE_HOME/state/super-admin.conf" --image=tocsin:0.1.0 "$@"
 }
 
