@@ -41,6 +41,8 @@ nav:
 - Install and migrate:
   - install/README.md
   - guides/migrate-from-alertmanager.md
+  - guides/migrate-systemd.md
+  - guides/migrate-kubernetes.md
   - guides/migrate-from-prometheus.md
   - tutorials/first-alert.md
   - tutorials/slack.md

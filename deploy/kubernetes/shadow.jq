@@ -1,5 +1,5 @@
 # Derives a shadow from the StatefulSet of an Alertmanager cluster, whether a chart, the Prometheus
-# Operator or a person wrote it. docs/guides/migrate-from-alertmanager.md has the steps.
+# Operator or a person wrote it. docs/guides/migrate-kubernetes.md has the steps.
 #
 #   kubectl get statefulset NAME -o json | jq --arg image IMAGE -f shadow.jq | kubectl apply -f -
 #

@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.release, pytest.mark.long]
 
 NET = "10.213.23"
 PAGE = os.path.join(ROOT, "docs", "install", "README.md")
-MIGRATION_PAGE = os.path.join(ROOT, "docs", "guides", "migrate-from-alertmanager.md")
+MIGRATION_PAGE = os.path.join(ROOT, "docs", "guides", "migrate-systemd.md")
 OLD = "prometheus-alertmanager"
 CONFIG = """
 route: {{receiver: hook, group_by: [alertname], group_wait: 0s, group_interval: 1s}}

@@ -156,7 +156,7 @@ def test_every_block_of_commands_is_used_by_a_script():
         unused -= {(page, find_block(page, text)) for _, text in BLOCK_REFERENCE.findall(script)}
 
     # These blocks need a booted system.
-    page = os.path.join(ROOT, "docs", "guides", "migrate-from-alertmanager.md")
+    page = os.path.join(ROOT, "docs", "guides", "migrate-systemd.md")
     booted = text_of(os.path.join(ROOT, "tests", "e2e", "deploy", "systemd_test.py"))
     unused -= {(page, find_block(page, text)) for text in re.findall(r'\.follow\("(.+?)"', booted)}
     booted = text_of(os.path.join(ROOT, "tests", "e2e", "deploy", "first_cluster_test.py"))

@@ -1,4 +1,4 @@
-# Page: docs/guides/migrate-from-alertmanager.md
+# Page: docs/guides/migrate-kubernetes.md
 # Needs: prometheus-alertmanager jq
 
 STATEFULSET=alertmanager SERVICE=127.0.0.1

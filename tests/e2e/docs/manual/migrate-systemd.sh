@@ -1,4 +1,4 @@
-# Page: docs/guides/migrate-from-alertmanager.md
+# Page: docs/guides/migrate-systemd.md
 # Needs: prometheus-alertmanager
 
 replace '\bam\([123]\):' '127.0.0.\1:'
