@@ -6,8 +6,8 @@
 
 enum { EXPECTED_SEEDS_MAX = 4 };
 
-/* Seeds that fail one check for a reason that docs/developers/internals/simulation.md lists. The
- * same failure in any other seed fails the run. Unused elements of the arrays are 0. */
+/* Seeds that fail one check for a known reason. The same failure in any other seed fails the run.
+ * Unused elements of the arrays are 0. */
 static const struct expected_failure {
     const char *reason;
     enum check check;
