@@ -46,7 +46,7 @@ TOCSIN = os.path.join(BIN, "tocsin")
 TOCSINCTL = os.path.join(BIN, "tocsinctl")
 SHUTDOWN_DEADLINE_S = 90  # Remote write alone may flush for a minute.
 
-# The recorded cases. CONTRIBUTING.md explains the optional, larger set.
+# The recorded cases. tests/README.md explains the optional, larger set.
 CASES = os.path.abspath(
     os.environ.get("TOCSIN_CASES") or os.path.join(ROOT, "tests", "conformance", "data")
 )

@@ -1,5 +1,5 @@
 """Tests the topologies of docs/guides/scale-out.md with the real Cortex, Mimir, Thanos and SeaweedFS,
-whose paths are options of pytest (see CONTRIBUTING.md). All programs listen on loopback.
+whose paths are options of pytest (see tests/README.md). All programs listen on loopback.
 
 Every test runs check_failures(). Its expected values follow from the targets that the test controls.
 The failover times of the backends are their defaults.
