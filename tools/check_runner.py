@@ -170,7 +170,8 @@ class Runner:
         print(f"{time.strftime('%T')} Running {check.name}. The log is {log}.", flush=True)
         exit_status = execute(check.command, log, lock)
         if not has_same_source(commit):
-            raise Refusal(f"the source changed during {check.name}, which therefore has no result")
+            changed = ", ".join(changed_files(commit)[:10])
+            raise Refusal(f"{check.name} has no result, because files changed meanwhile: {changed}")
 
         status, note = judge(check, exit_status, log.read_text("utf-8", errors="replace"))
         self.record(Result(check.name, status, commit, note, log.name))
