@@ -17,6 +17,8 @@ expect '^secondary .*Europe/Berlin'
 run 'oncall override'
 prints 'third  *Mon 2030-08-05 09:00  *Mon 2030-08-19 09:00' tocsinctl oncall
 eventually grep -q OverrideCreated notifications
+run 'oncall page'
+eventually grep -q 'Page from' notifications
 
 {
     echo 'route: {receiver: first}'
