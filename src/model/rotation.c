@@ -207,7 +207,8 @@ struct shift roster_shift_at(const struct roster *roster, wall_ms time)
     /* Each override of a higher rank lies entirely before or after the time. */
     for (size_t i = 0; i < roster->overrides_count; i++) {
         const struct rotation_override *override = &roster->overrides[i];
-        if (!applies(roster, override) || !outranks(override, shift.override))
+        if (override->ends_at <= shift.from || override->starts_at >= shift.until ||
+            !applies(roster, override) || !outranks(override, shift.override))
             continue;
         if (override->ends_at <= time)
             shift.from = max_i64(shift.from, override->ends_at);
