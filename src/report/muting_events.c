@@ -389,7 +389,9 @@ void reporter_muting_step(struct reporter *reporter)
     review->marked_count = 0;
     if (review->has_marks || sources_count > 0)
         review->paused_until = mono_add(reporter->now, PAUSE_MS);
-    if (review->has_marks)
+
+    /* The sources that are yet to be reported would mark the same alerts again. */
+    if (review->has_marks && sources_count < SLICE_ALERTS)
         review_slice(reporter);
 }
 
