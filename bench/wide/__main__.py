@@ -24,12 +24,12 @@ import sys
 import tempfile
 from pathlib import Path
 
-from wide import alerting_scenarios, metrics_scenarios, report, versions
+from wide import alerting_scenarios, metrics_scenarios, on_call_scenarios, report, versions
 from wide.lab import UNFINISHED, Cost, Lab, Scenario, Side
 from wide.mock import Mock
 from wide.programs import Failure
 
-SCENARIOS = alerting_scenarios.SCENARIOS | metrics_scenarios.SCENARIOS
+SCENARIOS = alerting_scenarios.SCENARIOS | on_call_scenarios.SCENARIOS | metrics_scenarios.SCENARIOS
 
 
 def absolute_path(text: str) -> Path:
@@ -140,7 +140,7 @@ def compare(
         for rounds, (side, size) in zip(results, cells, strict=True):
             rounds.append(run_once(scenario, side, size, options.seed, mock))
 
-    component = "alerting" if title in alerting_scenarios.SCENARIOS else "metrics"
+    component = "metrics" if title in metrics_scenarios.SCENARIOS else "alerting"
     rows = []
     for name in dict.fromkeys(name for rounds in results for costs in rounds for name in costs):
         best = [best_cost(rounds, name) for rounds in results]

@@ -109,14 +109,14 @@ class Lab:
             flags.append("--scrape.discovery-reload-interval=200ms")
         return flags
 
-    def start(self, program: str) -> None:
+    def start(self, program: str, *more_flags: str) -> None:
         """Starts "alertmanager" or "prometheus" with the file PROGRAM.yml, and waits for it."""
         flags = [f"--config.file={program}.yml", "--web.external-url=http://alerts.example"]
         if program == "alertmanager":
             flags += ["--cluster.listen-address=", "--storage.path=data"]
         else:
             flags += self.prometheus_flags()
-        self.server = Server([self.side.programs[program], *flags], self.directory)
+        self.server = Server([self.side.programs[program], *flags, *more_flags], self.directory)
         wait_for("readiness", self.server.is_ready)
 
     def shut_down(self) -> None:

@@ -445,6 +445,29 @@ def tiny_targets(lab: Lab) -> None:
     measure_scrapes(lab, "scrape", lab.size, rounds=1, warm_up=1)
 
 
+def holds(lab: Lab) -> None:
+    """Each target has a firing alert. Then all scrapes fail, and tocsin holds the alerts."""
+    lab.mock.exposition = (METRICS_TYPE, b"disk_free_bytes 1\ndisk_size_bytes 100\n")
+    rule = {"alert": "DiskFull", "expr": "disk_free_bytes / disk_size_bytes < 0.1"}
+    lab.write("rules.yml", {"groups": [{"name": "disks", "interval": "2s", "rules": [rule]}]})
+    jobs = [scrape_job(lab, lab.size, "2s")]
+    lab.write("prometheus.yml", {"scrape_configs": jobs, "rule_files": ["rules.yml"]})
+    lab.start("prometheus")
+
+    def await_all(expression: str) -> None:
+        wanted = [str(lab.size)]
+        wait_for(expression, lambda: instant_query(lab, f"count({expression})") == wanted)
+
+    await_all("ALERTS")
+    lab.measure("three rounds with alerts", lambda: time.sleep(6), settle=False)
+    lab.mock.exposition = (METRICS_TYPE, b"not metrics\n")
+    await_all("up == 0")
+    lab.measure("three rounds of failed scrapes", lambda: time.sleep(6), settle=False)
+    if lab.side.is_tocsin:
+        await_all("ALERTS")
+        lab.measure_reads([("GET held alerts", "/api/v1/alerts", None)])
+
+
 def discovered_labels(pod: Labels) -> Labels:
     return {
         "__meta_pod_annotation_scrape": "true",
@@ -509,5 +532,6 @@ SCENARIOS = {
     "receiving": Scenario(receiving, 6000, "series"),
     "scraping": Scenario(scraping, 5000, "series"),
     "tiny-targets": Scenario(tiny_targets, 200, "targets"),
+    "holds": Scenario(holds, 500, "targets"),
     "discovery": Scenario(discovery, 2000, "targets"),
 }
