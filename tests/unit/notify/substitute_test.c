@@ -124,6 +124,13 @@ static void label_in_a_secret_is_not_disclosed(void **state)
     assert_int_equal(shown_by_substitute() & HOSTS, 0);
 }
 
+static void max_alerts_discloses_nothing(void **)
+{
+    configure(RECEIVER_WEBHOOK,
+              "{url: 'http://w', content_type: text/plain, body: Look, max_alerts: 1}");
+    assert_int_equal(shown_by_substitute(), 0);
+}
+
 #define TEST(name) cmocka_unit_test_teardown(name, teardown)
 
 int main(void)
@@ -133,6 +140,7 @@ int main(void)
         TEST(substitute_shows_what_the_default_message_does),
         TEST(actionable_style_discloses_only_where_it_applies),
         TEST(label_in_a_secret_is_not_disclosed),
+        TEST(max_alerts_discloses_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
