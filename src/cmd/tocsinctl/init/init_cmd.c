@@ -38,7 +38,7 @@ static const struct flag init_flags[] = {
              "Where warnings go instead, in the same form.", .placeholder = "KIND:VALUE"),
     CTL_FLAG(STR, struct init_flags, shared_name, "shared-name", 0, NULL,
              "DNS name that points to all replicas. Links in notifications use it, so that they "
-             "work after their sender has failed.",
+             "work after a replica has failed.",
              .placeholder = "HOST"),
     CTL_FLAG(STR, struct init_flags, ack_name, "ack-name", 0, NULL,
              "Public DNS name for links that acknowledge without a login. Adds them to the "
