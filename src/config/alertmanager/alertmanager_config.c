@@ -279,6 +279,25 @@ void config_check_ack_link(const struct config *config, enum tristate ack_link, 
         config_cursor_fail_key(cursor, line, "ack_link", "ack_link needs ack_link_url in global");
 }
 
+void config_check_rotation_links(const struct config *config,
+                                 const struct config_receiver *receiver, uint32_t line,
+                                 struct config_cursor *cursor)
+{
+    if (receiver->ack_link != TRISTATE_TRUE || !receiver->rotation)
+        return;
+    for (size_t i = 0; i < receiver->rotation->members.n; i++) {
+        const struct config_receiver *member =
+            config_receiver_find(config, receiver->rotation->members.v[i]);
+        if (member && member->ack_link == TRISTATE_ABSENT) {
+            config_cursor_fail_key(cursor, line, "ack_link",
+                                   "ack_link does not apply to the members of a rotation; set it "
+                                   "to true or false for %s",
+                                   bind_quote(member->name).text);
+            return;
+        }
+    }
+}
+
 /* Defines the names of the receivers, and finishes their integrations, fallbacks and rotations. */
 static void finish_receivers(struct config *config, struct names *receivers,
                              struct config_cursor *cursor)
@@ -309,6 +328,8 @@ static void finish_receivers(struct config *config, struct names *receivers,
         check_steps(receiver, receivers, cursor);
         check_rotation(config, receiver, receivers, cursor);
         config_check_announce(receiver, receiver->announce, cursor);
+        if (!bind_failed(cursor->binding, receiver->rotation))
+            config_check_rotation_links(config, receiver, receiver->line, cursor);
         if (has_defaults)
             config_check_ack_link(config, receiver->ack_link, receiver->line, cursor);
     }

@@ -78,6 +78,11 @@ struct alertmanager_sections {
 void config_check_ack_link(const struct config *config, enum tristate ack_link, uint32_t line,
                            struct config_cursor *cursor);
 
+/* Reports a receiver with a rotation and `ack_link`, unless each member has its own setting. */
+void config_check_rotation_links(const struct config *config,
+                                 const struct config_receiver *receiver, uint32_t line,
+                                 struct config_cursor *cursor);
+
 /* Returns the time interval with this name, or NULL. config may be NULL. */
 const struct named_interval_config *config_interval_find(const struct config *config,
                                                          struct str name);

@@ -376,6 +376,7 @@ static bool check_combination(struct loader *loader, const struct config *config
         const struct receiver_extension *entry = map_get(&loader->receivers, receiver->name);
         config_check_fallback_chain(config, receiver, entry ? entry->line : 0, &loader->cursor);
         config_check_rotation_members(config, receiver, entry ? entry->line : 0, &loader->cursor);
+        config_check_rotation_links(config, receiver, entry ? entry->line : 0, &loader->cursor);
         config_check_announce(receiver, receiver->announce, &loader->cursor);
     }
 
