@@ -32,7 +32,7 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [members, counts, unacknowledged, common, acks, deliveries, escalation, truncated]
+                required: [members, counts, unacknowledged, common, acks, deliveries, escalation, pages, truncated]
                 properties:
                   members:
                     type: array
@@ -59,6 +59,24 @@ paths:
                   unacknowledged: {$ref: "#/components/schemas/Strings", description: Up to 5000 fingerprints in the client's scope for POST /acks. The order is that of members.}
                   silence: {$ref: "#/components/schemas/SilenceProposal"}
                   common: {$ref: "#/components/schemas/Labels", description: The labels that all firing members share.}
+                  pages:
+                    type: array
+                    description: The latest 50 pages about a member that are open, or were sent after it began.
+                    items:
+                      type: object
+                      required: [id, fingerprint, labels, createdBy, createdAt, comment, receiver, open]
+                      properties:
+                        id: {type: string}
+                        fingerprint: {$ref: "#/components/schemas/ID", description: That of the page's own alert.}
+                        labels: {$ref: "#/components/schemas/Labels"}
+                        createdBy: {type: string}
+                        createdAt: {$ref: "#/components/schemas/Time"}
+                        comment: {type: string}
+                        receiver: {type: string}
+                        member: {type: string, description: Who was on duty in the receiver's rotation.}
+                        open: {type: boolean}
+                        answeredBy: {type: string}
+                        answeredAt: {$ref: "#/components/schemas/Time"}
                   acks:
                     type: object
                     additionalProperties:
@@ -415,6 +433,56 @@ paths:
       responses:
         "200": {description: The override has ended.}
         "404": {$ref: "#/components/responses/Error"}
+  /oncall/receivers:
+    get:
+      summary: List the receivers that the client can page.
+      description: It omits the steps of members, unless a route names them.
+      responses:
+        "200":
+          description: The receivers in the client's scopes that have an integration or a rotation.
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required: [name, isRotation, isMember]
+                  properties:
+                    name: {type: string}
+                    isRotation: {type: boolean}
+                    isMember: {type: boolean}
+  /oncall/pages:
+    post:
+      summary: Page a receiver.
+      parameters:
+      - {name: requestId, in: query, description: A random text. Requests with the same one and the same body leave one page., schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [receiver, comment]
+              properties:
+                receiver: {type: string}
+                comment: {type: string, description: A note of up to 1000 characters.}
+                link: {type: string, description: "A place in the web UI, such as #/alerts."}
+                fingerprints: {$ref: "#/components/schemas/Strings", description: Up to 50 alerts that the page is about. Its summary names the first.}
+                createdBy: {type: string, description: Required unless the client is authenticated.}
+      responses:
+        "200":
+          description: The page is stored, like a silence.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [id, fingerprint]
+                properties:
+                  id: {type: string, description: Expiring the silence with this ID withdraws the page.}
+                  fingerprint: {$ref: "#/components/schemas/ID", description: Acknowledging this alert answers the page.}
+        "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
+        "429": {$ref: "#/components/responses/Error"}
 
   /backup:
     post:

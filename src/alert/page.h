@@ -15,6 +15,14 @@ static inline bool page_is_alert(struct labels labels)
     return labels_has(labels, STR(PAGE_LABEL));
 }
 
+/* Returns the ID of a page, which points into the labels. It is empty for other alerts. */
+static inline struct str page_alert_id(struct labels labels)
+{
+    const struct str value = labels_get(labels, STR(PAGE_LABEL));
+    const size_t slash = str_find_byte(value, '/');
+    return slash == STR_NPOS ? STR_EMPTY : str_sub(value, 0, slash);
+}
+
 /* Returns the receiver of a page, which points into the labels. It is empty for other alerts. */
 static inline struct str page_alert_receiver(struct labels labels)
 {

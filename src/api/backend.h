@@ -170,6 +170,7 @@ struct api_ack_link_op {
     struct str receiver; /* Empty if it is unknown. */
     struct str name;     /* The first alertname of the covered alerts, in alphabetical order. */
     bool has_other_names;
+    bool is_page; /* The group is that of a responder's page, which ends with its answer. */
     size_t alerts_count;
     size_t omitted_count; /* Those beyond the size of one acknowledgement. */
     struct str responder; /* The author of the acknowledgement that ends first. */

@@ -16,12 +16,19 @@ static void put_alert(struct alert_engine *engine, struct engine_time now,
 {
     struct arena *arena = &engine->record_arena;
     const struct str url = engine->pages.receivers->external_url;
+
+    /* The summary is part of the title, which is all that a call speaks. */
+    struct str summary = record->comment;
+    if (page_subject(record).n > 0)
+        summary =
+            arena_printf(arena, "%.*s: %.*s", STR_ARG(page_subject(record)), STR_ARG(summary));
+
     struct label annotations[] = {
         { STR("description"), description },
         { STR("incident"), page_link(record).n ? arena_printf(arena, "%.*s/%.*s", STR_ARG(url),
                                                               STR_ARG(page_link(record)))
                                                : STR_EMPTY },
-        { STR("summary"), record->comment },
+        { STR("summary"), summary },
     };
     spec.generator_url = annotations[1].value;
     spec.annotations = labels_normalize(annotations, ARRAY_LEN(annotations));

@@ -3,10 +3,13 @@
 
 #include "alert/page.h"
 #include "base/mem.h"
+#include "base/num.h"
 
 enum { MARKER_TRUE, MARKER_FALSE, RECEIVER, MARKERS };
 
-#define LINK_ANNOTATION STR("tocsin_link")
+#define ALERTS_ANNOTATION  STR("tocsin_alerts")
+#define LINK_ANNOTATION    STR("tocsin_link")
+#define SUBJECT_ANNOTATION STR("tocsin_subject")
 
 static const struct matcher markers[MARKERS] = {
     [MARKER_TRUE] = { .op = MATCH_EQ, .name = STR_INIT("tocsin_page"), .value = STR_INIT("1") },
@@ -26,8 +29,14 @@ struct silence_spec page_encode(struct arena *arena, const struct page_spec *pag
                                                 .name = page->labels.v[i].name,
                                                 .value = page->labels.v[i].value };
 
-    struct label *link = ARENA_NEW(arena, struct label);
-    *link = (struct label){ LINK_ANNOTATION, page->link };
+    struct buf alerts = {};
+    for (size_t i = 0; i < page->alerts_count; i++) {
+        buf_c(&alerts, i > 0 ? "," : "");
+        fingerprint_write(&alerts, page->alerts[i]);
+    }
+    struct label annotations[] = { { ALERTS_ANNOTATION, arena_str_take(arena, &alerts) },
+                                   { LINK_ANNOTATION, page->link },
+                                   { SUBJECT_ANNOTATION, page->subject } };
     return (struct silence_spec){
         .sets = set,
         .sets_count = 1,
@@ -35,7 +44,7 @@ struct silence_spec page_encode(struct arena *arena, const struct page_spec *pag
         .ends_at = wire_time_add_ms(page->created_at, PAGE_DURATION_MS),
         .created_by = page->created_by,
         .comment = page->comment,
-        .annotations = { link, page->link.n ? 1 : 0 },
+        .annotations = labels_copy(arena, labels_normalize(annotations, ARRAY_LEN(annotations))),
         .uses_reserve = true,
     };
 }
@@ -52,14 +61,21 @@ bool page_is_record(const struct silence *silence)
     return !silence->inert && silence->sets_count == 1 && page_is_marker_set(silence->sets);
 }
 
+bool page_is_group_key(struct str key)
+{
+    /* PAGE_LABEL is the first group label. A quote within a value would be escaped. */
+    return str_contains(key, STR(":{" PAGE_LABEL "=\""));
+}
+
 struct labels page_alert_labels(struct arena *arena, const struct silence *record)
 {
     const struct matchers *set = record->sets;
     const struct label own[] = {
         { STR(PAGE_LABEL),
-          arena_printf(arena, "%.*s/%.*s", STR_ARG(record->id), STR_ARG(set->v[RECEIVER].value)) },
+          arena_printf(arena, "%.*s/%.*s", STR_ARG(record->id), STR_ARG(page_receiver(record))) },
         { STR("alertname"),
-          arena_printf(arena, "Page from %.*s", STR_ARG(silence_author(record))) },
+          arena_printf(arena, "Page from %.*s to %.*s", STR_ARG(silence_author(record)),
+                       STR_ARG(page_receiver(record))) },
         { STR("severity"), STR("critical") },
     };
 
@@ -70,9 +86,29 @@ struct labels page_alert_labels(struct arena *arena, const struct silence *recor
                         (struct labels){ own, ARRAY_LEN(own) });
 }
 
+struct str page_receiver(const struct silence *record)
+{
+    return record->sets->v[RECEIVER].value;
+}
+
 struct str page_link(const struct silence *record)
 {
     return labels_get(record->annotations, LINK_ANNOTATION);
+}
+
+struct str page_subject(const struct silence *record)
+{
+    return labels_get(record->annotations, SUBJECT_ANNOTATION);
+}
+
+size_t page_alerts(const struct silence *record, fingerprint alerts[static PAGE_ALERTS_MAX])
+{
+    struct str list = labels_get(record->annotations, ALERTS_ANNOTATION), text;
+    size_t count = 0;
+    while (count < PAGE_ALERTS_MAX && list.n > 0 && str_split(&list, ',', &text))
+        if (num_parse_u64(text, 16, &alerts[count]))
+            count++;
+    return count;
 }
 
 void page_list_add(struct page_list *list, const struct silence *silence)

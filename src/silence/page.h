@@ -6,7 +6,8 @@
  *
  * The silence store therefore persists and replicates it, and expiring the silence takes it back.
  * The first two matchers contradict each other, so it mutes nothing. Those after the third are
- * labels for the alert, which each replica derives from the record (engine/pages.c).
+ * labels for the alert, which each replica derives from the record (engine/pages.c). The
+ * annotations tocsin_link, tocsin_alerts and tocsin_subject describe the incident.
  *
  * Unless noted, the functions may be called on any thread. */
 #ifndef TOCSIN_SILENCE_PAGE_H
@@ -20,9 +21,15 @@ static constexpr int64_t PAGE_DURATION_MS = 4 * 3600 * 1000;
 static constexpr size_t PAGES_PER_AUTHOR_MAX = 10;
 static constexpr size_t PAGES_MAX = 100;
 
+/* The most alerts that a page can be about. */
+static constexpr size_t PAGE_ALERTS_MAX = 50;
+
 struct page_spec {
     struct str receiver, created_by, comment;
-    struct str link; /* A place in the web UI, such as "#/alerts", or empty. */
+    struct str link;    /* A place in the web UI, such as "#/alerts", or empty. */
+    struct str subject; /* The name of the incident, such as "DiskFull on db1", or empty. */
+    fingerprint alerts[PAGE_ALERTS_MAX]; /* Those of the incident. */
+    size_t alerts_count;
     struct labels labels;
     struct wire_time created_at;
 };
@@ -36,11 +43,19 @@ bool page_is_marker_set(const struct matchers *set);
 /* Returns true if a silence stores a page, whatever its state. */
 bool page_is_record(const struct silence *silence);
 
+/* Returns true for the key of the group of a page's alert. */
+bool page_is_group_key(struct str key);
+
 /* Returns the labels of the alert for a page, which are in the arena or point into the record. */
 struct labels page_alert_labels(struct arena *arena, const struct silence *record);
 
-/* Returns page_spec.link, which points into the record. */
+/* Return the fields of page_spec with these names, which point into the record. */
+struct str page_receiver(const struct silence *record);
 struct str page_link(const struct silence *record);
+struct str page_subject(const struct silence *record);
+
+/* Copies page_spec.alerts, and returns their number. */
+size_t page_alerts(const struct silence *record, fingerprint alerts[static PAGE_ALERTS_MAX]);
 
 /* The records of a store that are pages, including those that have ended. */
 struct page_list {

@@ -45,22 +45,22 @@ struct ack_call {
     wall_ms seen_updated_at; /* The parameter ifUpdatedAt, or 0. */
 };
 
-static bool read_fingerprints(struct json_reader *reader, struct ack_request *request)
+bool ack_read_fingerprints(struct json_reader *reader, fingerprint *alerts, size_t *count,
+                           size_t max)
 {
     if (!jr_array(reader))
         return false;
 
     while (jr_element(reader)) {
-        if (request->alerts_count == ACK_ALERTS_MAX)
-            return jr_fail(reader, "more than %d elements", ACK_ALERTS_MAX);
+        if (*count == max)
+            return jr_fail(reader, "more than %zu elements", max);
 
         struct str text;
         if (!jr_str(reader, &text))
             return false;
-        if (text.n != FINGERPRINT_TEXT ||
-            !num_parse_u64(text, 16, &request->alerts[request->alerts_count]))
+        if (text.n != FINGERPRINT_TEXT || !num_parse_u64(text, 16, &alerts[*count]))
             return jr_fail(reader, "expected 16 hexadecimal digits");
-        request->alerts_count++;
+        (*count)++;
     }
     return true;
 }
@@ -89,7 +89,7 @@ bool ack_request_parse(struct arena *arena, struct str body, struct ack_request 
     jr_object(&reader);
     while (jr_member(&reader, &key)) {
         if (str_eq(key, STR("fingerprints")))
-            read_fingerprints(&reader, request);
+            ack_read_fingerprints(&reader, request->alerts, &request->alerts_count, ACK_ALERTS_MAX);
         else if (str_eq(key, STR("id")))
             jr_str(&reader, &request->id);
         else if (str_eq(key, STR("duration")))

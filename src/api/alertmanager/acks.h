@@ -22,4 +22,10 @@ struct ack_request {
 MUST_CHECK bool ack_request_parse(struct arena *arena, struct str body, struct ack_request *request,
                                   struct err *err);
 
+/* Reads a JSON array of fingerprints, and appends them to the *count in `alerts`, up to `max` in
+ * all. On failure, the reader has the error. */
+struct json_reader;
+bool ack_read_fingerprints(struct json_reader *reader, fingerprint *alerts, size_t *count,
+                           size_t max);
+
 #endif

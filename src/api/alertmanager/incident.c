@@ -12,6 +12,7 @@
 #include "api/alertmanager/incident.h"
 
 #include "api/alertmanager/deliveries_int.h"
+#include "api/alertmanager/incident_pages_int.h"
 #include "api/alertmanager/silence_proposal_int.h"
 #include "api/alertmanager/silence_scope.h"
 #include "base/map.h"
@@ -68,7 +69,8 @@ struct incident {
     uint64_t wanted_group; /* A value of 0 matches any group. */
     int64_t limit;
     struct ack_index *acks;
-    struct override_list overrides; /* Their strings are in the arena. */
+    struct silence_view *silences;
+    struct override_list overrides; /* They borrow from the silences. */
     struct dispatch_forecast forecast;
     uint32_t *route_indexes; /* Space for the result of route_tree_match(). */
 
@@ -96,6 +98,8 @@ static void incident_end(void *arg)
     delivery_index_deinit(&incident->index);
     incident_set_deinit(&incident->records);
     ack_index_free(incident->acks);
+    if (incident->silences)
+        silence_view_release(incident->silences);
     listing_end(&incident->listing);
 }
 
@@ -697,6 +701,15 @@ static void write_escalation(const struct incident *incident, struct json_writer
     jw_object_end(w);
 }
 
+static bool look_up_member(const void *arg, fingerprint fp, wall_ms *began_at)
+{
+    const struct incident *incident = arg;
+    const struct member *member = map64_get(&incident->by_fingerprint, fp);
+    if (member)
+        *began_at = member->began_at;
+    return member != nullptr;
+}
+
 /* ---- Requests ---- */
 
 static void on_history(struct api_op *op)
@@ -731,6 +744,8 @@ static void on_history(struct api_op *op)
     write_acks(incident, w);
     write_deliveries(incident, w);
     write_escalation(incident, w);
+    incident_pages_write(&incident->listing, incident->silences, &incident->overrides,
+                         look_up_member, incident);
     const wall_ms next_notification = incident->forecast.next_at;
     if (next_notification)
         api_write_time(w, STR("nextNotificationAt"), wire_time_from_ms(next_notification));
@@ -756,17 +771,6 @@ static void on_attempts(struct api_op *op)
     api_submit(op->user, API_DELIVERIES, on_history);
 }
 
-static struct override_list copy_overrides(struct arena *arena, const struct silence_view *view)
-{
-    const struct override_list list = override_list_of_view(arena, view);
-    for (size_t i = 0; i < list.n; i++) {
-        list.v[i].id = arena_str(arena, list.v[i].id);
-        list.v[i].rotation = arena_str(arena, list.v[i].rotation);
-        list.v[i].member = arena_str(arena, list.v[i].member);
-    }
-    return list;
-}
-
 static void on_silences(struct api_op *op)
 {
     struct incident *incident = op->state;
@@ -775,8 +779,8 @@ static void on_silences(struct api_op *op)
         return;
     incident->acks = ack_index_new(op->silences, listing->now);
     api_hold(listing->call, ack_index_bytes(incident->acks));
-    incident->overrides = copy_overrides(listing->arena, op->silences);
-    silence_view_release(op->silences);
+    incident->overrides = override_list_of_view(listing->arena, op->silences);
+    incident->silences = op->silences;
 
     incident->route_indexes = arena_alloc_array(
         listing->arena, route_tree_count(listing->view->routes), sizeof *incident->route_indexes);

@@ -5,6 +5,8 @@
  * as a member. The alert gets those labels, so that the same scope can acknowledge it. */
 #include "api/alertmanager/page.h"
 
+#include "alert/naming.h"
+#include "api/alertmanager/acks.h"
 #include "api/alertmanager/oncall.h"
 #include "api/alertmanager/silence_scope.h"
 #include "api/alertmanager/silence_write.h"
@@ -15,6 +17,7 @@
 
 static constexpr size_t COMMENT_RUNES_MAX = 1000;
 static constexpr size_t AUTHOR_RUNES_MAX = 200;
+static constexpr size_t SUBJECT_RUNES_MAX = 100;
 static constexpr size_t LINK_BYTES_MAX = 2000;
 
 /* The link cannot leave the web UI, and no message format needs to escape it. */
@@ -41,6 +44,8 @@ bool page_request_parse(struct arena *arena, struct str body, struct page_spec *
             jr_str(&reader, &page->comment);
         else if (str_eq(key, STR("link")))
             jr_str(&reader, &page->link);
+        else if (str_eq(key, STR("fingerprints")))
+            ack_read_fingerprints(&reader, page->alerts, &page->alerts_count, PAGE_ALERTS_MAX);
         else if (str_eq(key, STR("createdBy")))
             jr_str(&reader, &page->created_by);
         else if (jr_skip(&reader))
@@ -80,17 +85,44 @@ static struct map rotations_by_member(const struct api_call *call)
     return rotations;
 }
 
+static void remove_routed(struct map *names, const struct route_config *route)
+{
+    if (route->receiver.n > 0)
+        map_remove(names, route->receiver);
+    for (size_t i = 0; i < route->routes_count; i++)
+        remove_routed(names, &route->routes[i]);
+}
+
+/* Returns the set of receivers that are steps of the members, and that no route names. */
+static struct map steps_of_members(const struct config *config, const struct map *members)
+{
+    struct map steps = {};
+    for (size_t i = 0; config && i < config->alertmanager->receivers_count; i++) {
+        struct config_receiver *member = &config->alertmanager->receivers[i];
+        if (!map_get(members, member->name))
+            continue;
+        for (size_t k = 0; k < member->escalation_count; k++)
+            map_put(&steps, member->escalation[k].receiver, member);
+    }
+    if (steps.count > 0 && config->alertmanager->route)
+        remove_routed(&steps, config->alertmanager->route);
+    return steps;
+}
+
 void api_get_page_receivers(struct api_call *call)
 {
     struct map rotations = rotations_by_member(call);
+    struct map steps = steps_of_members(call->config, &rotations);
     struct json_writer writer;
     api_body_begin(call, &writer);
     jw_array(&writer);
     for (size_t i = 0; call->config && i < call->config->alertmanager->receivers_count; i++) {
         const struct config_receiver *receiver = &call->config->alertmanager->receivers[i];
         const bool is_member = map_get(&rotations, receiver->name) != nullptr;
+        const bool is_other =
+            oncall_is_in_scope(call, receiver) && !map_get(&steps, receiver->name);
         if (config_integrations_count(call->config, receiver->name) == 0 ||
-            (!is_member && !oncall_is_in_scope(call, receiver)))
+            (!is_member && !is_other))
             continue;
         jw_object(&writer);
         jw_kv(&writer, STR("name"), receiver->name);
@@ -99,6 +131,7 @@ void api_get_page_receivers(struct api_call *call)
         jw_object_end(&writer);
     }
     jw_array_end(&writer);
+    map_deinit(&steps);
     map_deinit(&rotations);
     api_body_end_tagged(call);
 }
@@ -156,6 +189,46 @@ static void on_stored(struct api_op *op)
     api_body_end(call);
 }
 
+static void store_page(struct api_call *call, const struct page_spec *page)
+{
+    call->op.silence.spec = page_encode(call->req->arena, page);
+    call->op.silence.spec.new_id = silence_write_new_id(call, call->req->body);
+    api_submit(call, API_SILENCE_SET, on_stored);
+}
+
+/* Returns the name of the first of the page's alerts that the view has, or an empty string. */
+static struct str name_incident(struct arena *arena, const struct dispatch_view *view,
+                                const struct page_spec *page)
+{
+    const struct alert *first = nullptr;
+    size_t first_index = page->alerts_count;
+    for (size_t i = 0; view && i < view->alerts_count; i++)
+        for (size_t k = 0; k < first_index; k++)
+            if (view->alerts[i].alert->fp == page->alerts[k]) {
+                first = view->alerts[i].alert;
+                first_index = k;
+            }
+    if (!first)
+        return STR_EMPTY;
+
+    const struct str name = naming_alert_text(arena, alert_labels(first, arena));
+    const struct str shown = utf8_prefix(name, SUBJECT_RUNES_MAX);
+    return arena_printf(arena, "%.*s%s%s", STR_ARG(shown), shown.n < name.n ? "…" : "",
+                        page->alerts_count > 1 ? " and others" : "");
+}
+
+/* The page is sent even if the alerts cannot be read. */
+static void on_alerts(struct api_op *op)
+{
+    struct api_call *call = op->user;
+    struct page_spec *page = op->state;
+    if (op->ok) {
+        page->subject = name_incident(call->req->arena, op->view, page);
+        dispatch_view_release(op->view);
+    }
+    store_page(call, page);
+}
+
 void api_post_page(struct api_call *call)
 {
     struct arena *arena = call->req->arena;
@@ -185,9 +258,12 @@ void api_post_page(struct api_call *call)
                                            bind_quote(page.receiver).text));
     } else if (page.created_by.n == 0) {
         api_respond_bad(call, STR("createdBy: a name is required"));
+    } else if (page.alerts_count == 0) {
+        store_page(call, &page);
     } else {
-        call->op.silence.spec = page_encode(arena, &page);
-        call->op.silence.spec.new_id = silence_write_new_id(call, call->req->body);
-        api_submit(call, API_SILENCE_SET, on_stored);
+        struct page_spec *kept = ARENA_NEW(arena, struct page_spec);
+        *kept = page;
+        call->op.state = kept;
+        api_submit(call, API_GROUPS, on_alerts);
     }
 }

@@ -101,10 +101,13 @@ static struct str acknowledged_text(const struct api_op *op)
 {
     const struct api_ack_link_op *link = &op->ack_link;
     struct buf text = {};
-    buf_printf(&text, "%.*s: acknowledged by %.*s. That ends with the incident, or on %.*s.",
-               STR_ARG(name_of(op->arena, link)),
-               STR_ARG(utf8_prefix(link->responder, NAME_RUNES_MAX)),
-               STR_ARG(until_text(op->arena, link->expires_at, op->now)));
+    buf_printf(&text, "%.*s: acknowledged by %.*s. ", STR_ARG(name_of(op->arena, link)),
+               STR_ARG(utf8_prefix(link->responder, NAME_RUNES_MAX)));
+    if (link->is_page)
+        buf_c(&text, "The page has ended. Its incident is acknowledged separately.");
+    else
+        buf_printf(&text, "That ends with the incident, or on %.*s.",
+                   STR_ARG(until_text(op->arena, link->expires_at, op->now)));
     if (link->omitted_count > 0)
         buf_printf(&text, " %zu of the alerts are not acknowledged. Use the web UI for those.",
                    link->omitted_count);
@@ -139,6 +142,12 @@ static struct page page_of(const struct api_op *op)
                               .text = STR("Its acknowledgement has ended, and nothing was changed. "
                                           "Use the link of a newer message, or the web UI.") };
     case API_LINK_OVER:
+        if (link->is_page)
+            return (struct page){ .status = 410,
+                                  .heading = STR("This page has ended"),
+                                  .text =
+                                      STR("It was answered or withdrawn, or it has expired. Its "
+                                          "incident may still be firing.") };
         return (struct page){ .status = 410,
                               .heading = STR("This incident is over"),
                               .text = STR("Nothing was acknowledged. If its alerts fire again, use "

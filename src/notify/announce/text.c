@@ -1,6 +1,7 @@
 /* Describes changes and shifts as made-up alerts. A summary starts with who did what. */
 #include "notify/announce/announcer_int.h"
 
+#include "alert/page.h"
 #include "base/minmax.h"
 #include "base/utf8.h"
 #include "model/gotime.h"
@@ -43,6 +44,33 @@ static void append_silence(struct arena *arena, struct buf *text, const struct s
     buf_printf(text, " (%zu firing alert%s)", alerts_count, alerts_count == 1 ? "" : "s");
 }
 
+/* Appends a text such as "ann's page" if the labels are those of a page. */
+static bool append_page(const struct announcer *announcer, struct buf *text, struct labels labels)
+{
+    if (!page_is_alert(labels))
+        return false;
+    const struct silence *record = silence_store_get(announcer->silences, page_alert_id(labels));
+    if (record)
+        append_shortened(text, silence_author(record));
+    buf_c(text, record ? "'s page" : "a page");
+    return true;
+}
+
+/* Appends a text such as "cat answered ann's page" if the acknowledgement lists only a page. */
+static bool append_answer(struct announcer *announcer, struct buf *text, const struct ack *ack)
+{
+    const struct alert_slot *slot =
+        ack->alerts_count == 1 ? alert_store_get(announcer->alerts, ack_fingerprint(ack, 0))
+                               : nullptr;
+    struct buf page = {};
+    if (!slot || !append_page(announcer, &page, alert_labels(slot->value, &announcer->scratch)))
+        return false;
+    append_shortened(text, silence_author(ack->silence));
+    buf_c(text, " answered ");
+    buf_str(text, arena_str_take(&announcer->scratch, &page));
+    return true;
+}
+
 /* Appends the number of acknowledged alerts, and the labels of the first. */
 static void append_ack(struct announcer *announcer, struct buf *text, const struct ack *ack)
 {
@@ -52,7 +80,9 @@ static void append_ack(struct announcer *announcer, struct buf *text, const stru
         if (!slot)
             continue;
         buf_c(&names, names.n ? ", " : " ");
-        labels_write(&names, alert_labels(slot->value, &announcer->scratch));
+        const struct labels labels = alert_labels(slot->value, &announcer->scratch);
+        if (!append_page(announcer, &names, labels))
+            labels_write(&names, labels);
     }
     buf_printf(text, "%zu alert%s", ack->alerts_count, ack->alerts_count == 1 ? "" : "s");
     append_shortened(text, arena_str_take(&announcer->scratch, &names));
@@ -131,9 +161,13 @@ struct alert_spec announce_describe(struct announcer *announcer,
     const struct zone *zone = nullptr;
     struct ack ack;
     struct rotation_override override;
+    bool is_answer = false;
     if (announce_decode_ack(silence, &ack)) {
-        append_action(&summary, change, "acknowledged", "acknowledgement");
-        append_ack(announcer, &summary, &ack);
+        is_answer = change->kind == SILENCE_CREATED && append_answer(announcer, &summary, &ack);
+        if (!is_answer) {
+            append_action(&summary, change, "acknowledged", "acknowledgement");
+            append_ack(announcer, &summary, &ack);
+        }
     } else if (override_decode(silence, &override)) {
         const struct notify_receiver *owner = map_get(&announcer->by_name, override.rotation);
         zone = owner && owner->rotation ? owner->rotation->zone : nullptr;
@@ -149,7 +183,8 @@ struct alert_spec announce_describe(struct announcer *announcer,
     const bool has_ended = change->kind == SILENCE_EXPIRED_NOW;
     if (!has_ended && wire_time_cmp(silence->starts_at, silence->updated_at) > 0)
         append_time(&summary, " from ", silence->starts_at, zone);
-    append_time(&summary, has_ended ? " ended early at " : " until ", silence->ends_at, zone);
+    if (!is_answer)
+        append_time(&summary, has_ended ? " ended early at " : " until ", silence->ends_at, zone);
     append_shortened(&comment, silence->comment);
     return make_alert(announcer,
                       announce_labels(announcer, announce_name(announcer, change), silence),

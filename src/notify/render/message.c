@@ -667,11 +667,13 @@ static void add_links(struct arena *arena, struct message *message, const struct
             : (struct message_link){ STR("View"), message->group_url };
     message->links[MESSAGE_LINK_RUNBOOK] =
         (struct message_link){ STR("Runbook"), first_runbook(arena, data, survey) };
-    if (!page_is_alert(data->group_labels))
+    const bool is_page = page_is_alert(data->group_labels);
+    if (!is_page)
         message->links[MESSAGE_LINK_SILENCE] =
             (struct message_link){ STR("Silence"), message_url(arena, links.silence) };
     message->links[MESSAGE_LINK_SOURCE] =
-        (struct message_link){ STR("Source"), message_url(arena, survey->lead->generator_url) };
+        (struct message_link){ is_page ? STR("Incident") : STR("Source"),
+                               message_url(arena, survey->lead->generator_url) };
 }
 
 /* Lists the alerts. It stops adding details, and then alerts, once no format could show more. */

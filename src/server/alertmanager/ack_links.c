@@ -19,6 +19,7 @@
 #include "server/alertmanager/compiled_config.h"
 #include "server/runtime/gossip_options.h"
 #include "silence/ack.h"
+#include "silence/page.h"
 
 #define KEY_PURPOSE "tocsin acknowledgement link 1"
 
@@ -277,6 +278,7 @@ static bool read_entry(struct alert_thread *thread, struct link_request *request
         return false;
     open_alerts_sort(op->arena, entry);
     op->ack_link.receiver = arena_str(op->arena, entry->receiver.name);
+    op->ack_link.is_page = page_is_group_key(entry->group_key);
 
     uint8_t digest[SHA256_BYTES];
     hmac_sha256(arena_printf(op->arena, "link %lld %.*s", (long long)op->ack_link.flushed_at,

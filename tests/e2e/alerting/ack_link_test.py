@@ -153,6 +153,46 @@ def test_link_names_a_colleague_who_was_first():
     assert server.acks() == before
 
 
+def test_link_of_a_page_says_that_the_page_has_ended():
+    sink = Sink()
+    body = "{{ .AckURL }}{{ range .Actionable.Links }} {{ .Label }}{{ end }}"
+    server = Linked(configuration(sink.url, content_type="text/plain", body=body))
+    page = {"receiver": "first", "comment": "Help", "link": "#/alerts"}
+    assert server.status("POST", "/api/v2/tocsin/oncall/pages", bearer("silence"), page) == 200
+    link, *labels = wait_for("the page", lambda: sink.calls)[0][3].decode().split()
+    assert labels == ["Acknowledge", "Incident"]
+
+    target = link.removeprefix(PUBLIC)
+    wait_for("the log entry", lambda: server.status("GET", target) == 200)
+    status, text = server.open("POST", target)
+    assert status == 200 and "The page has ended" in text and "4h" not in text
+    wait_for("the end", lambda: "This page has ended" in server.open("POST", target)[1])
+
+
+def test_setting_on_a_rotation_needs_one_on_each_member():
+    directory = scratch()
+    main = f"""global: {{ack_link_url: '{PUBLIC}'}}
+route: {{receiver: oncall}}
+receivers:
+- {{name: first, ack_link: true}}
+- {{name: second}}
+- name: oncall
+  rotation: {{start: 2027-01-04 09:00, every: 1w, location: UTC, receivers: [first, second]}}
+"""
+
+    def check(*texts):
+        files = [replace_file(f"{directory}/{i}.yml", text) for i, text in enumerate(texts)]
+        result = run([TOCSINCTL, "check", *files])
+        return result.returncode, result.stdout + result.stderr
+
+    own = "  ack_link: true\n"
+    code, output = check(main + own)
+    assert code != 0 and re.search(r'(?s)0\.yml.*\b8\b.*ack_link does not apply.*"second"', output)
+    code, output = check(main, "receivers: [{name: oncall, ack_link: true}]")
+    assert code != 0 and re.search(r'(?s)1\.yml.*ack_link does not apply.*"second"', output)
+    assert check(main.replace("name: second", "name: second, ack_link: false") + own)[0] == 0
+
+
 def test_wrong_links_get_one_answer_and_leave_the_rate_to_others():
     server = Linked()
     target = server.notify(alert("A"))

@@ -2,7 +2,9 @@
 #include "cmd/tocsinctl/commands_int.h"
 
 #include "base/url/url.h"
+#include "cmd/tocsinctl/alert/alerts_int.h"
 #include "cmd/tocsinctl/silence/silences_int.h"
+#include "silence/page.h"
 
 #define ONCALL_PATH    "/tocsin/oncall"
 #define OVERRIDES_PATH "/tocsin/oncall/overrides"
@@ -427,10 +429,10 @@ static const struct command_arg page_args[] = {
     ARG(struct page_flags, receiver, "receiver", /*repeated=*/false,
         "Receiver to notify, such as a rotation or a member."),
     ARG(struct page_flags, matchers, "matcher-groups", /*repeated=*/true,
-        "Matchers for the alerts to which the page links."),
+        "Matchers for the firing alerts that the page is about."),
 };
 
-/* Sets *link to the place in the web UI that lists the matching alerts. */
+/* Sets *link to the place in the web UI that shows the incident of the matching alerts. */
 static bool link_to_alerts(struct ctl *ctl, struct str_list arguments, struct str *link)
 {
     struct matchers matchers;
@@ -440,10 +442,51 @@ static bool link_to_alerts(struct ctl *ctl, struct str_list arguments, struct st
     struct buf filter = {}, text = {};
     matchers_write(&filter, &matchers);
     matchers_deinit(&matchers);
-    buf_c(&text, "#/alerts?silenced=true&inhibited=true&muted=true&filter=");
+    buf_c(&text, "#/notification?receiver=.%2A&filter=");
     http_query_escape(&text, arena_str_take(ctl->arena, &filter));
     *link = arena_str_take(ctl->arena, &text);
     return true;
+}
+
+/* Fetches the matching alerts, the oldest first, and fails if there is none. If the request fails,
+ * it only warns, so that the page is still sent. */
+static bool find_alerts(struct ctl *ctl, struct str_list arguments, struct shown_alert **alerts,
+                        size_t *count)
+{
+    struct buf path = {};
+    struct str body;
+    buf_c(&path, "/alerts?active=true");
+    alerts_filter_query(ctl, arguments, &path);
+    if (!ctl_replicas_get(ctl, arena_str_take(ctl->arena, &path), "/alerts", "getAlerts",
+                          "fingerprint", &body) ||
+        !alerts_read(ctl, body, alerts, count)) {
+        ctl_warn(ctl,
+                 arena_printf(ctl->arena, "the page cannot name its alerts: %s", ctl->err.text));
+        ctl->err = (struct err){};
+        ctl->hint = STR_EMPTY;
+        *count = 0;
+        return true;
+    }
+    alerts_sort(*alerts, *count);
+    return *count > 0 ||
+           err_set(&ctl->err, ERR_INVALID,
+                   "no firing alert matches, so nobody was paged; correct or omit the matchers");
+}
+
+/* Returns a text such as "bob, on duty for secondary", or only the name of the receiver. */
+static struct str describe_paged(struct ctl *ctl, struct str receiver)
+{
+    struct str body, text = receiver;
+    json_t *rotations = get_rotations(ctl, /*time=*/STR_EMPTY, &body);
+    ctl->err = (struct err){}; /* The page has been sent. */
+    for (size_t i = 0; i < json_array_size(rotations); i++) {
+        const json_t *rotation = json_array_get(rotations, i);
+        if (str_eq(js_str(rotation, "receiver"), receiver))
+            text = arena_printf(ctl->arena, "%.*s, on duty for %.*s",
+                                STR_ARG(js_str(rotation, "onDuty")), STR_ARG(receiver));
+    }
+    json_decref(rotations);
+    return ctl_one_line(ctl->arena, text);
 }
 
 static int run_page(struct ctl *ctl)
@@ -452,7 +495,11 @@ static int run_page(struct ctl *ctl)
     struct str link = STR_EMPTY;
     if (flags->receiver.n == 0)
         return ctl_fail_missing_argument(ctl, "receiver");
-    if (flags->matchers.n && !link_to_alerts(ctl, flags->matchers, &link))
+
+    struct shown_alert *alerts = nullptr;
+    size_t alerts_count = 0;
+    if (flags->matchers.n && (!link_to_alerts(ctl, flags->matchers, &link) ||
+                              !find_alerts(ctl, flags->matchers, &alerts, &alerts_count)))
         return ctl_fail(ctl);
 
     struct buf body = {};
@@ -462,6 +509,10 @@ static int run_page(struct ctl *ctl)
     jw_kv(&writer, STR("receiver"), flags->receiver);
     jw_kv(&writer, STR("comment"), flags->comment);
     jw_kv(&writer, STR("link"), link);
+    jw_key_array(&writer, STR("fingerprints"));
+    for (size_t i = 0; i < alerts_count && i < PAGE_ALERTS_MAX; i++)
+        jw_str(&writer, alerts[i].fingerprint);
+    jw_array_end(&writer);
     jw_kv(&writer, STR("createdBy"), flags->author.p ? flags->author : ctl_user_name(ctl->arena));
     jw_object_end(&writer);
 
@@ -474,10 +525,16 @@ static int run_page(struct ctl *ctl)
         return ctl_fail(ctl);
 
     ctl_print_id(ctl, js_str(page, "id"));
-    if (ctl_shows_notes(ctl))
-        ctl_print_note(arena_printf(
-            ctl->arena, "%s: paging %.*s; \"%s alert\" lists the page until it is acknowledged\n",
-            ctl->name, STR_ARG(flags->receiver), ctl->name));
+    if (ctl_shows_notes(ctl)) {
+        const struct str paged = describe_paged(ctl, flags->receiver);
+        ctl_print_note(arena_printf(ctl->arena,
+                                    "%s: paging %.*s\n"
+                                    "To answer the page:   %s alert ack --alert=%.*s\n"
+                                    "To withdraw the page: %s silence expire %.*s\n",
+                                    ctl->name, STR_ARG(paged), ctl->name,
+                                    STR_ARG(js_str(page, "fingerprint")), ctl->name,
+                                    STR_ARG(js_str(page, "id"))));
+    }
     json_decref(page);
     return 0;
 }
@@ -489,7 +546,8 @@ static const struct command page_command = {
     FLAGS(page_flags),
     ARGS(page_args),
     .help = "Page a colleague or a rotation, and print the ID.\n\n"
-            "The page fires until it is acknowledged, for at most four hours.",
+            "The page fires until it is acknowledged, for at most four hours. \"silence expire\" "
+            "with the ID withdraws it. If matchers are given, an alert must match them.",
     .examples = "% oncall page second DiskFull --comment='The disk is still filling up'",
 };
 
