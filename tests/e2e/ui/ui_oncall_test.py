@@ -89,15 +89,66 @@ def test_colleague_is_paged_from_a_notification_on_a_phone():
     browser.shot("page-dialog")
     assert browser.violations() == []
     browser.press("dialog button", "Send page")
-    browser.see("Paging <b>second")
+    browser.see("Paging <b>second", "ann paged <b>second", "Not answered yet")
 
     (page,) = wait_for("the page", lambda: sink.bodies()[1:])[0]["alerts"]
     browser.load(port, f"#/notification?alerts={page['fingerprint']}")
-    browser.see("Page from ann", "I need the <i>password")
+    browser.see("Page from ann to <b>second", "DiskFull: I need the <i>password")
     browser.shot("page")
     browser.load(port, page["generatorURL"][page["generatorURL"].index("#") :])
     browser.see("DiskFull")
     browser.load(port, "#/oncall")
     browser.see("Page a colleague")
     browser.shot("page-oncall")
+    assert browser.errors() == []
+
+
+def test_pages_are_answered_from_their_incident():
+    hook = f"webhook_configs: [{{url: '{Sink().url}'}}]"
+    config = CONFIG.replace(", <b>second]", "]").replace(
+        "{name: first}", f"{{name: first, {hook}}}"
+    )
+    port = Server(config).port
+    post_alerts(port, alert("DiskFull"))
+    alerts = lambda: {a["labels"]["alertname"]: a for a in get_json(port, "/api/v2/alerts")}
+    fingerprint = alerts()["DiskFull"]["fingerprint"]
+    page = {"receiver": "first", "comment": "Help", "fingerprints": [fingerprint]}
+    assert (
+        call(port, "POST", "/api/v2/tocsin/oncall/pages", page | {"createdBy": "ann"}).status == 200
+    )
+    sent = wait_for("the page", lambda: alerts().get("Page from ann to first"))
+
+    browser = Browser()
+    browser.phone(small=True)
+    buttons = "return [...document.querySelectorAll('button')].map((b) => b.textContent)"
+    browser.load(port, "#/alerts?filter=severity%3Dcritical")
+    browser.press("button", "Page from ann")
+    browser.see("Details")
+    assert "__page__" not in browser.text() and "Silence" not in browser.driver.execute_script(
+        buttons
+    )
+    browser.load(port, "#/alert/" + sent["fingerprint"])
+    browser.see("Page from ann", "Escalation")
+    assert "Silence" not in browser.driver.execute_script(buttons)
+
+    browser.load(port, "#/notification?receiver=.%2A&filter=%7Balertname%3D%22DiskFull%22%7D")
+    browser.press("button", "Page a colleague")
+    wait_for("the member on duty", lambda: "first (oncall)" in browser.texts("option"))
+    browser.fill("Receiver", "oncall")
+    browser.fill("Note", "Me too")
+    browser.type("dialog [name=createdBy]", "cat")
+    browser.press("dialog button", "Send page")
+    browser.see("Paging first (oncall)", "cat paged first (oncall)")
+
+    # The user's own page stays open.
+    browser.type("[name=author]", "cat")
+    browser.press("button", "Ack and answer")
+    browser.see("Acknowledged by cat", "Answered by cat", "Not answered yet")
+    wait_for(
+        "the end of one page", lambda: set(alerts()) == {"DiskFull", "Page from cat to oncall"}
+    )
+    browser.shot("incident-pages")
+    assert browser.violations() == []
+    browser.press("button", "Answer")
+    wait_for("the end of the other", lambda: set(alerts()) == {"DiskFull"})
     assert browser.errors() == []

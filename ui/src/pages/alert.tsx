@@ -49,7 +49,7 @@ export default function AlertPage({ place, session }: { place: Place; session: S
                 done={live.reload}
               />
             )}
-            <button onClick={() => setIsSilencing(true)}>Silence</button>
+            {!labels.__page__ && <button onClick={() => setIsSilencing(true)}>Silence</button>}
           </IfMaySilence>
         </IncidentCard>
         {isSilencing && (

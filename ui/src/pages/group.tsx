@@ -237,7 +237,7 @@ export function GroupRow({
           {!group.alertNames && <Severity labels={{ severity }} />} <b>{titleOf(group)}</b>
         </button>
         <span class="count">{group.count}</span>
-        <LabelList labels={headLabels} pick={pick} skip={["alertname", "severity"]} />
+        <LabelList labels={headLabels} pick={pick} skip={["alertname", "severity", "__page__"]} />
         {(["silenced", "inhibited", "muted"] as const).map(
           (state) =>
             group.states[state] > 0 && (
@@ -265,9 +265,11 @@ export function GroupRow({
               done={reload}
             />
           )}
-          <button data-key="s" onClick={() => silence({ path: alertsPath(props) })}>
-            Silence
-          </button>
+          {!shared.__page__ && (
+            <button data-key="s" onClick={() => silence({ path: alertsPath(props) })}>
+              Silence
+            </button>
+          )}
         </IfMaySilence>
         <a
           class="button"

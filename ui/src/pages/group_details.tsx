@@ -121,15 +121,17 @@ export default function ExpandedGroup(props: GroupProps) {
               session={session}
               done={reload}
             />
-            <IfMaySilence labels={alert.labels}>
-              <button
-                onClick={() =>
-                  silence({ path: alertsPath(props, { fingerprint: alert.fingerprint }) })
-                }
-              >
-                Silence
-              </button>
-            </IfMaySilence>
+            {!alert.labels.__page__ && (
+              <IfMaySilence labels={alert.labels}>
+                <button
+                  onClick={() =>
+                    silence({ path: alertsPath(props, { fingerprint: alert.fingerprint }) })
+                  }
+                >
+                  Silence
+                </button>
+              </IfMaySilence>
+            )}
             <a class="button" href={labelsLink("why", alert.labels)}>
               Why
             </a>
@@ -147,7 +149,7 @@ export default function ExpandedGroup(props: GroupProps) {
       <LabelList
         labels={inRankOrder(group.examples[0].labels)}
         pick={pick}
-        skip={[...hidden, ...Object.keys(group.varying)]}
+        skip={["__page__", ...hidden, ...Object.keys(group.varying)]}
       />
       {description && description !== summaryOf(group.annotations) && (
         <p class="description">

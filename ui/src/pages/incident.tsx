@@ -22,6 +22,7 @@ import { destinationParts } from "../words";
 import { AckActions, OutsideScope } from "./ack";
 import { briefError } from "./deliveries";
 import { AlertState } from "./group";
+import { type Page, PageNotice } from "./incident_pages";
 import type { Interval } from "./silence_parts";
 
 export interface Member {
@@ -57,6 +58,7 @@ export interface Incident {
     | { state: "scheduled"; receiver: string; member?: string; step: number; at: string }
     | { state: keyof typeof ESCALATION_TEXTS };
   nextNotificationAt?: string;
+  pages: Page[];
   truncated: boolean;
 }
 
@@ -330,6 +332,9 @@ export function IncidentCard({
       </div>
       {!lead.ackIds && acknowledgements}
       {lead.state !== "silenced" && <Silences incident={incident} />}
+      {incident.pages.map((page) => (
+        <PageNotice key={page.fingerprint} page={page} session={session} done={reload} />
+      ))}
     </section>
   );
 }

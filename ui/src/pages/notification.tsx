@@ -8,7 +8,7 @@
 import "../preloaded";
 import { useState } from "preact/hooks";
 import { useAction } from "../action";
-import { useTocsinApi } from "../api";
+import { hasStatus, useTocsinApi } from "../api";
 import { loadAuthor, saveAuthor } from "../author";
 import { filterOf, filterParams, formatFilter } from "../matchers";
 import { alertText, inRankOrder, rankLabels } from "../naming";
@@ -22,7 +22,7 @@ import {
   alertsCount,
   textsOf,
 } from "../parts";
-import { IfMaySilence, formatScopes, possibleScope, useScopes } from "../roles";
+import { IfMaySilence, formatScopes, isInScope, possibleScope, useScopes } from "../roles";
 import { ALL_STATES, type Place, alertsLink, navigate, withParams } from "../router";
 import { formatExactDuration } from "../time";
 import type { Acks, Session } from "../types";
@@ -43,6 +43,7 @@ import {
   firingCount,
   knownCount,
 } from "./incident";
+import { type Page, answerPage } from "./incident_pages";
 import { PageButton } from "./page_dialog";
 import { RelatedLinks } from "./related";
 import { SilenceDialog } from "./silence";
@@ -129,6 +130,7 @@ export default function NotificationPage({ place, session }: { place: Place; ses
               <AckForm
                 fingerprints={incident.unacknowledged}
                 total={unacknowledgedCount(incident)}
+                pages={incident.pages}
                 isUrgent={counts.active > 0}
                 session={session}
                 done={live.reload}
@@ -138,7 +140,12 @@ export default function NotificationPage({ place, session }: { place: Place; ses
               <button onClick={() => setForm("silence")}>Silence</button>
             )}
           </IfMaySilence>
-          <PageButton session={session} link={incidentLink(selection)} />
+          <PageButton
+            session={session}
+            link={incidentLink(selection)}
+            fingerprints={members.filter((m) => !m.resolvedAt).map((m) => m.fingerprint)}
+            done={live.reload}
+          />
           <Limitation incident={incident} />
         </IncidentCard>
         {firingCount(incident) === 0 && (
@@ -180,16 +187,19 @@ export default function NotificationPage({ place, session }: { place: Place; ses
 }
 
 /* Acknowledges with one tap, unless the user chooses another duration. It asks for a name only if
- * neither the login nor the browser has one. */
+ * neither the login nor the browser has one. It also answers the open pages, except those of the
+ * user, who still needs the help. */
 function AckForm({
   fingerprints,
   total,
+  pages,
   isUrgent,
   session,
   done,
 }: {
   fingerprints: string[];
   total: number; // includes the alerts that this acknowledgement cannot cover
+  pages: Page[];
   isUrgent: boolean; // an alert is neither muted nor acknowledged
   session: Session;
   done: () => void;
@@ -199,12 +209,20 @@ function AckForm({
   const [preset, setPreset] = useState(formatExactDuration(defaultAckDuration(session)));
   const [typed, setTyped] = useState(""); // applies if the preset is empty
   const action = useAction(done);
+  const scopes = useScopes();
+  const answerable = pages.filter(
+    (page) => page.open && page.createdBy !== author.trim() && isInScope(scopes, page.labels),
+  );
   const submit = async (requestId: string) => {
     const problem = ackDurationProblem(preset || typed, session);
     if (problem) throw new Error(`Duration: ${problem}`);
     const duration = formatExactDuration(parseAckDuration(preset || typed));
     const result = await createAck(fingerprints, { createdBy: author.trim(), duration }, requestId);
     if (!session.user) saveAuthor(author.trim());
+    for (const page of answerable)
+      await answerPage(page, author.trim(), requestId).catch((error: Error) => {
+        if (!hasStatus(error, 409)) throw error; // 409 means that the page has just ended.
+      });
     return result;
   };
   return (
@@ -240,6 +258,7 @@ function AckForm({
       >
         Ack{total > fingerprints.length && ` ${fingerprints.length} of`}
         {total > 1 && ` ${alertsCount(total)}`}
+        {answerable.length > 0 && " and answer"}
       </button>
       <select
         aria-label="Duration of the acknowledgement"

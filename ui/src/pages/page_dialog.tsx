@@ -6,8 +6,9 @@ import { loadAuthor, saveAuthor } from "../author";
 import { Dialog } from "../dialog";
 import { Loaded } from "../parts";
 import { useScopes } from "../roles";
-import type { Session } from "../types";
+import type { Rotation, Session } from "../types";
 import { useUnsaved } from "../unsaved";
+import { pagedText } from "./incident_pages";
 
 interface Receiver {
   name: string;
@@ -24,10 +25,15 @@ const SECTIONS: [string, (receiver: Receiver) => boolean][] = [
 interface Props {
   session: Session;
   link?: string; // the place in the web UI that shows the incident
+  fingerprints?: string[]; // at most 50 alerts of the incident, of which the first names it
+  done?: () => void;
 }
 
-function PageDialog({ session, link, close }: Props & { close: () => void }) {
+function PageDialog({ session, link, fingerprints, done, close }: Props & { close: () => void }) {
   const live = useTocsinApi<Receiver[]>("oncall/receivers");
+  const rotations = useTocsinApi<Rotation[]>("oncall").data;
+  const paged = (name: string) =>
+    pagedText(name, rotations?.find(({ receiver }) => receiver === name)?.onDuty);
   const [fields, setFields] = useState({
     receiver: "",
     comment: "",
@@ -43,10 +49,15 @@ function PageDialog({ session, link, close }: Props & { close: () => void }) {
   useUnsaved(fields.comment !== "");
 
   const page = async (requestId: string) => {
-    await send("POST", `api/v2/tocsin/oncall/pages?requestId=${requestId}`, { ...fields, link });
+    await send("POST", `api/v2/tocsin/oncall/pages?requestId=${requestId}`, {
+      ...fields,
+      link,
+      fingerprints,
+    });
     if (!session.user) saveAuthor(fields.createdBy.trim());
     close();
-    return `Paging ${fields.receiver}. The page is listed among the alerts until it is acknowledged.`;
+    done?.();
+    return `Paging ${paged(fields.receiver)}. The page is listed among the alerts until it is acknowledged.`;
   };
   const choice = (receivers: Receiver[]) =>
     receivers.length === 0 ? (
@@ -59,7 +70,7 @@ function PageDialog({ session, link, close }: Props & { close: () => void }) {
           {SECTIONS.filter(([, has]) => receivers.some(has)).map(([title, has]) => (
             <optgroup label={title}>
               {receivers.filter(has).map(({ name }) => (
-                <option value={name}>{name}</option>
+                <option value={name}>{paged(name)}</option>
               ))}
             </optgroup>
           ))}
