@@ -304,6 +304,27 @@ void lint_rotations(struct linter *linter)
     }
 }
 
+static bool is_step_that_runs(const struct config *config, struct str name)
+{
+    for (size_t i = 0; i < config->alertmanager->receivers_count; i++) {
+        const struct config_receiver *receiver = &config->alertmanager->receivers[i];
+        for (size_t k = 0; receiver->has_route && k < receiver->escalation_count; k++)
+            if (str_eq(receiver->escalation[k].receiver, name))
+                return true;
+    }
+    return false;
+}
+
+/* A rotation without a route runs its steps only for a responder's page. That is taken to be the
+ * intent if alerts escalate to the same receivers by other steps. */
+static bool has_steps_for_pages(const struct config *config, const struct config_receiver *receiver)
+{
+    for (size_t i = 0; receiver->rotation && i < receiver->escalation_count; i++)
+        if (!is_step_that_runs(config, receiver->escalation[i].receiver))
+            return false;
+    return receiver->rotation != nullptr;
+}
+
 static void check_receivers(struct linter *linter)
 {
     for (size_t i = 0; i < linter->config->alertmanager->receivers_count; i++) {
@@ -333,7 +354,8 @@ static void check_receivers(struct linter *linter)
                         "keep the steps either on the receiver or on routes",
                         "the escalation of a route replaces that of receiver %s",
                         bind_quote(receiver->name).text);
-        else if (receiver->used && !receiver->has_route)
+        else if (receiver->used && !receiver->has_route &&
+                 !has_steps_for_pages(linter->config, receiver))
             lint_report(linter, receiver->line, "move the steps to the receiver of the route",
                         "the escalation has no effect, because no route has receiver %s",
                         bind_quote(receiver->name).text);

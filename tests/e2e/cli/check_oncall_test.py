@@ -69,6 +69,13 @@ def test_steps_that_cannot_run_are_reported(check):
     assert "has no effect" in check(config(steps("db"), db=steps("lead")))
 
 
+def test_secondary_may_repeat_a_later_step_for_pages(check):
+    secondary = {"rotation": rotation(["lead"]), **steps("lead")}
+    both = {"escalation": steps("db")["escalation"] + steps("lead", "30m")["escalation"]}
+    assert not check(config({}, pager=both, db=secondary))
+    assert "has no effect" in check(config({}, pager=steps("db"), db=secondary))
+
+
 def test_server_runs_the_steps_of_a_receiver_and_shows_its_file():
     sink = Sink()
     server = Server(config({"group_wait": "0s"}, sink.url, pager=steps("lead", "1s")))
