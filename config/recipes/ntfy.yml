@@ -1,5 +1,6 @@
 # Sends push notifications through ntfy. Set the server's URL, without the topic, and the topic.
 # With `ack_link: true`, the first button acknowledges from the notification itself.
+# A tap on the notification opens the incident in the web UI.
 # Keep the limits: ntfy rejects a request with more than three buttons or more than 8 KiB.
 # A text that is too long loses the end of its first line, with the comments, and then its own.
 # https://docs.ntfy.sh/publish/#publish-as-json
@@ -18,11 +19,16 @@ receivers:
       {{- end }}
       {{- range list 2000 850 445 }}{{ if gt (len (toJson $text)) 2700 }}
         {{- $text = printf "%.*s…" . $text }}
-      {{- end }}{{ end -}}
+      {{- end }}{{ end }}
+      {{- $click := .Actionable.GroupURL }}
+      {{- if gt (len $click) 200 }}{{ $click = reReplaceAll "&alerts=.*" "" $click }}{{ end -}}
       {
         "topic": "alerts",
         "title": {{ toJson .Actionable.Title }},
         "message": {{ toJson $text }},
+        {{- if lt (len (toJson $click)) 250 }}
+        "click": {{ toJson $click }},
+        {{- end }}
         "priority": {{ if and (eq .Status "firing") (not .IsAnnouncement) }}5{{ else }}2{{ end }},
         "actions": [
           {{- $comma := "" }}

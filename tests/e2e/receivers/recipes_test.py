@@ -11,6 +11,7 @@ import urllib.parse
 from xml.etree import ElementTree
 
 import pytest
+import yaml
 
 from harness.base import (
     ROOT,
@@ -378,6 +379,18 @@ def test_ntfy_accepts_hostile_alerts():
     assert [action["label"] for action in storm["actions"]] == ["Acknowledge", "Silence"]
     assert re.match(LINK, storm["actions"][0]["url"])
     assert storm["message"].endswith("…")
+    assert single["click"] == single["actions"][0]["url"]
+    assert re.fullmatch(r".*/notification\?group=\w+", storm["click"])
+
+
+def test_template_of_the_on_call_guide_has_the_bodies_of_the_recipes():
+    shared = (RECIPES.parent / "on-call.tmpl").read_text()
+    push, call_body = (
+        yaml.safe_load((RECIPES / name).read_text())["receivers"][0]["webhook_configs"][0]["body"]
+        for name in ("ntfy.yml", "twilio-call.yml")
+    )
+    assert push.replace('"alerts"', "{{ toJson .Receiver }}") in shared
+    assert re.sub(r"(?s)From=.*&Twiml=", "", call_body) in shared
 
 
 def test_ntfy_button_posts_a_signed_link():
