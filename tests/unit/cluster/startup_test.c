@@ -131,8 +131,8 @@ static void rejoin_syncs_at_most_every_ten_seconds(void **state)
     }
 }
 
-/* The replica reads its clocks every 250 ms. It concludes that the process was frozen if a reading
- * is more than 1 s late (first two cases), or if the wall clock gains more than 1 s on the
+/* The replica reads its clocks every 500 ms. It concludes that the process was frozen if a reading
+ * is over 750 ms late (first two cases), or if the wall clock gains more than 1 s on the
  * monotonic clock (next two). The last two cases have a wall clock that stands still or moves
  * back. */
 static void late_step_or_clock_jump_is_a_suspension(void **state)
@@ -159,7 +159,7 @@ static void late_step_or_clock_jump_is_a_suspension(void **state)
 
         assert_int_equal(clocks.suspended, cases[i].suspended);
         assert_int_equal(clocks.set_back_ms, cases[i].set_back_ms);
-        assert_int_equal(startup_deadline(&startup).ms, now.ms + 250);
+        assert_int_equal(startup_deadline(&startup).ms, now.ms + 500);
     }
 }
 

@@ -187,8 +187,8 @@ static void group_key_is_route_key_and_label_set(void **state)
 }
 
 /* The root route sends to "primary". Its fallback and each escalation step become internal routes,
- * and `use` distinguishes two steps with the same receiver. These keys are stored in the
- * notification log, so they must not change. */
+ * and `use` distinguishes two steps with the same receiver. Each receiver also has a route for
+ * pages. These keys are stored in the notification log, so they must not change. */
 static void escalation_steps_and_fallbacks_have_keys_of_their_own(void **state)
 {
     (void)state;
@@ -199,6 +199,10 @@ static void escalation_steps_and_fallbacks_have_keys_of_their_own(void **state)
         "{}/fallback{from=\"primary\"}",
         "{}/escalation{to=\"secondary\"}",
         "{}/escalation{to=\"secondary\", use=\"2\"}",
+        "{}/page{to=\"primary\"}",
+        "{}/page{to=\"primary\"}/fallback{from=\"primary\"}",
+        "{}/page{to=\"secondary\"}",
+        "{}/page{to=\"tertiary\"}",
     };
 
     assert_int_equal(route_tree_count_all(replica.routes), ARRAY_LEN(keys));

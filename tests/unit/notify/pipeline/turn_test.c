@@ -131,8 +131,9 @@ static void status_is_sent_once_a_second_only_while_all_are_idle(void **)
 
     fixture.peers[THIRD_MEMBER].status.is_idle = false;
     receive_peer_statuses();
+    run_notifier_once();
 
-    assert_int_equal(count_statuses_during_ms(9900), 60);
+    assert_int_equal(count_statuses_during_ms(9900), 59);
 }
 
 static void peer_that_fails_while_all_are_idle_is_skipped_within_the_timeout(void **)
@@ -156,7 +157,7 @@ static void expected_alert_does_not_wait_for_a_peer_that_failed_while_all_were_i
     assert_int_equal(notifier_lookahead(fixture.notifier, fixture.now).ms - fixture.now.ms,
                      2 * FAILOVER_TIMEOUT_MS);
     notifier_expect_alert(fixture.notifier);
-    run_pending_work();
+    run_notifier_once();
     run_for_ms(FAILOVER_TIMEOUT_MS);
     const int64_t flushed_ms = elapsed_ms();
 
