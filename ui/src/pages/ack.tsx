@@ -193,7 +193,11 @@ export interface AckFields {
 }
 
 const AckFieldsDialog = (props: ComponentProps<typeof import("./ack_dialog").default>) => (
-  <LazyPage quiet load={() => import("./ack_dialog")} {...props} />
+  <LazyPage
+    quiet
+    load={async () => ({ default: (await import("./alert_views")).AckFieldsDialog })}
+    {...props}
+  />
 );
 
 function AckDialog({
@@ -292,7 +296,7 @@ export function ExtendButton({
       {open && (
         <LazyPage
           quiet
-          load={async () => ({ default: (await import("./ack_dialog")).ExtendDialog })}
+          load={async () => ({ default: (await import("./alert_views")).ExtendDialog })}
           shown={acks}
           session={session}
           close={close}

@@ -322,7 +322,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
       {(isNarrowed || receiver) && hasSeveralGroups && !filter.rest && (
         <LazyPage
           quiet
-          load={async () => ({ default: (await import("./alerts_extras")).BulkActions })}
+          load={async () => ({ default: (await import("./alert_views")).BulkActions })}
           params={groupParams}
           typed={
             search || receiver || inhibitedBy || deliveryFilters.length
@@ -373,7 +373,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
           if (labels.data?.count)
             return (
               <LazyPage
-                load={async () => ({ default: (await import("./overview")).Overview })}
+                load={async () => ({ default: (await import("./alert_views")).Overview })}
                 counts={labels.data}
                 place={place}
                 pick={pick}
@@ -385,7 +385,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
                 {pager}
                 {view === "grid" ? (
                   <LazyPage
-                    load={async () => ({ default: (await import("./overview")).Grid })}
+                    load={async () => ({ default: (await import("./alert_views")).Grid })}
                     groups={rows}
                     place={place}
                   />
@@ -501,7 +501,7 @@ function NoAlerts({
     <Empty title="No alerts are firing">
       <LazyPage
         quiet
-        load={async () => ({ default: (await import("./alerts_extras")).LastReport })}
+        load={async () => ({ default: (await import("./alert_views")).LastReport })}
         at={lastReportAt}
       />
     </Empty>

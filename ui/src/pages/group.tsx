@@ -305,7 +305,12 @@ export function GroupRow({
         <Deliveries group={group} />
         <Escalations group={group} />
       </div>
-      {open && <LazyPage load={() => import("./group_details")} {...props} />}
+      {open && (
+        <LazyPage
+          load={async () => ({ default: (await import("./alert_views")).ExpandedGroup })}
+          {...props}
+        />
+      )}
     </li>
   );
 }

@@ -1,6 +1,7 @@
 /* The pages that create, show and edit one silence. The list and the dialog share most of their code
  * with these, so they are exported here and loaded as one file. */
 import "../preloaded";
+import "./alert_views";
 import { hasStatus, useLive, useTocsinApi } from "../api";
 import { authorOf } from "../author";
 import { getLatest, getSilence } from "../conflict";

@@ -3,6 +3,7 @@
  * An expression from a generatorURL is only evaluated here if this server has the data behind the
  * alert. That is the case if the URL points to this server, or if this server evaluates the same
  * rule and the rule is active, as on the other replicas of a cluster. */
+import "./alert_views";
 import { getV1, useLive } from "../api";
 import { equals, formatFilter } from "../matchers";
 import { Graph, ExternalLink } from "../parts";
