@@ -336,39 +336,26 @@ static void on_silences(struct api_op *op)
     api_submit(call, API_ALERTS, on_view);
 }
 
-/* Returns true if a rotation in the client's scope has this member, or any if it is empty. */
-static bool may_test_member(const struct api_call *call, struct str member)
-{
-    for (size_t i = 0; call->config && i < call->config->alertmanager->receivers_count; i++) {
-        const struct config_receiver *owner = &call->config->alertmanager->receivers[i];
-        if (owner->rotation && (member.n == 0 || rotation_has_member(owner->rotation, member)) &&
-            oncall_is_in_scope(call, owner))
-            return true;
-    }
-    return false;
-}
-
-#define NOT_A_MEMBER                                                                               \
-    "without the admin role, the receiver must be a member of a rotation in your scope"
-
 /* Returns why a client without the admin role may not make a request, or NULL. */
 static const char *restriction_of(const struct api_call *call, const struct test_request *request)
 {
     if (request->resolved || !labels_eq(request->labels, default_request.labels) ||
         !labels_eq(request->annotations, default_request.annotations))
         return "changing the test alert needs the admin role";
-    return request->receiver.n > 0 && may_test_member(call, request->receiver) ? NULL
-                                                                               : NOT_A_MEMBER;
+
+    for (size_t i = 0; call->config && i < call->config->alertmanager->receivers_count; i++) {
+        const struct config_receiver *owner = &call->config->alertmanager->receivers[i];
+        if (owner->rotation && rotation_has_member(owner->rotation, request->receiver) &&
+            oncall_is_in_scope(call, owner))
+            return NULL;
+    }
+    return "without the admin role, the receiver must be a member of a rotation in your scope";
 }
 
 void api_post_receiver_test(struct api_call *call)
 {
     struct test_call *state = ARENA_NEW(call->req->arena, struct test_call);
     struct err err = { 0 };
-    if (!access_permits(&call->access, ACCESS_ADMIN) && !may_test_member(call, STR_EMPTY)) {
-        api_respond_string(call, 403, STR(NOT_A_MEMBER));
-        return;
-    }
     if (!test_request_parse(call->req->arena, call->req->body, &state->request, &err)) {
         api_respond_bad(call, err_text(&err));
         return;
