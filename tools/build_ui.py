@@ -6,7 +6,6 @@ src/api/web/web_ui.h describes the table. With --none, the table is empty.
 """
 
 import argparse
-import gzip
 import hashlib
 import json
 import os
@@ -105,10 +104,11 @@ def assemble(args, files):
     lines = ["# Made by tools/build_ui.py.", ".section .rodata"]
     table = ['.section .data.rel.ro,"aw"', ".balign 8", ".globl page_assets", "page_assets:"]
     for i, (name, data) in enumerate(files.items()):
-        packed = gzip.compress(data, 9, mtime=0)
-        path = os.path.join(args.out, f"{i}.gz")
-        with open(path, "wb") as f:
-            f.write(packed)
+        plain = os.path.join(args.out, str(i))
+        with open(plain, "wb") as f:
+            f.write(data)
+        subprocess.run([args.zopfli, "--i5", plain], check=True)
+        path = plain + ".gz"
         tag = hashlib.sha256(data).hexdigest()[:16]
         lines += [
             f"a{i}: .incbin {quoted(path)}",
@@ -116,7 +116,7 @@ def assemble(args, files):
             f"t{i}: .asciz {quoted(TYPES[os.path.splitext(name)[1]])}",
             f"e{i}: .asciz {quoted(chr(34) + tag + chr(34))}",
         ]
-        table += [f".quad n{i}, t{i}, e{i}, a{i}, {len(packed)}, {len(data)}"]
+        table += [f".quad n{i}, t{i}, e{i}, a{i}, {os.path.getsize(path)}, {len(data)}"]
     table += [".globl page_assets_count", ".balign 8", f"page_assets_count: .quad {len(files)}"]
     with open(os.path.join(args.out, "embedded.S"), "w", encoding="utf-8") as f:
         f.write("\n".join(lines + table + ['.section .note.GNU-stack,"",@progbits', ""]))
@@ -124,7 +124,7 @@ def assemble(args, files):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    for name in ("esbuild", "modules", "source", "out"):
+    for name in ("esbuild", "zopfli", "modules", "source", "out"):
         parser.add_argument("--" + name)
     parser.add_argument("--none", action="store_true")
     args = parser.parse_args()

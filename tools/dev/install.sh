@@ -12,7 +12,7 @@ libraries=(
 build_packages=(
     libc6-dev dpkg-dev ninja-build:ninja pkg-config:pkg-config ccache:ccache git:git
     protobuf-compiler:protoc protobuf-c-compiler:protoc-gen-c
-    esbuild:esbuild ca-certificates tzdata "${libraries[@]}"
+    esbuild:esbuild zopfli:zopfli ca-certificates tzdata "${libraries[@]}"
 )
 [ "$(uname -m)" != x86_64 ] || build_packages+=(libisal-dev)
 quick_packages=(openssl:openssl)
