@@ -53,7 +53,8 @@ def test_override_of_the_secondary_warns():
     assert "warning: bob" in ctl(server, "oncall")
     assert [o.get("alsoOnDutyFor") for o in overrides(server)] == [None, "secondary"]
 
-    assert "warning" not in ctl(server, *command, "ann")
+    warnings = [line for line in ctl(server, *command, "ann").splitlines() if "warning" in line]
+    assert [line.endswith("is now fully replaced") for line in warnings] == [True, True]
     assert "warning" not in ctl(server, "oncall")
 
 

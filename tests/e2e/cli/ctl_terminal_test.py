@@ -133,6 +133,7 @@ NOT_REPEATABLE = {
     "init": "writes random secrets; init_test.py checks the width of its output",
     "oncall show": "prints the dates of the current shift",
     "oncall override": "prints a random ID",
+    "oncall page": "prints a random ID",
     "oncall cancel": "needs the random ID of an override",
     "token create": "prints a random token",
     "user add": "prints a random password",

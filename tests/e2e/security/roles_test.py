@@ -122,7 +122,7 @@ def test_route_tables_give_every_write_a_role_that_read_lacks():
             expected = "read"
         elif re.search(r"/(alerts|write|push|otlp/v1/metrics)$", route.pattern):
             expected = "send"
-        elif re.search(r"/(silences?|acks|overrides|receivers/test)\b", route.pattern):
+        elif re.search(r"/(silences?|acks|overrides|pages|receivers/test)\b", route.pattern):
             expected = "silence"
         else:
             expected = "admin"
