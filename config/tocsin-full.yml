@@ -20,6 +20,9 @@ global:
   http_config:
     proxy_from_environment: true
 
+# Files with named templates, which any receiver can use.
+templates: [on-call.tmpl]
+
 route:
   receiver: operations-mail
   group_by: [alertname, cluster, service]

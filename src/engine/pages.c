@@ -72,7 +72,9 @@ mono_ms engine_pages_deadline(const struct alert_engine *engine)
         return MONO_NEVER;
     const bool has_changed =
         silence_store_pages(engine->silences)->version != engine->pages.version;
-    return has_changed ? (mono_ms){ 0 } : engine->pages.step_at;
+    if (has_changed)
+        return (mono_ms){ 0 };
+    return engine->pages.step_at;
 }
 
 void engine_pages_step(struct alert_engine *engine, struct engine_time now)
