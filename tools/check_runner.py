@@ -10,6 +10,7 @@ import contextlib
 import dataclasses
 import enum
 import fcntl
+import functools
 import json
 import os
 import re
@@ -104,6 +105,9 @@ def execute(command: Sequence[str], log: Path, lock: IO[str]) -> int:
 
     The command inherits the lock, so no other run starts beside it if this process is killed.
     """
+    # An interruption must wait until the ID of the process is known.
+    unblock = functools.partial(signal.pthread_sigmask, signal.SIG_UNBLOCK, STOP_SIGNALS)
+    signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
     with log.open("x", encoding="utf-8") as output:
         print(f"$ {shlex.join(command)}", file=output, flush=True)
         process = subprocess.Popen(
@@ -113,8 +117,10 @@ def execute(command: Sequence[str], log: Path, lock: IO[str]) -> int:
             stderr=subprocess.STDOUT,
             pass_fds=[lock.fileno()],
             start_new_session=True,
+            preexec_fn=unblock,
         )
     try:
+        unblock()
         return process.wait()
     except KeyboardInterrupt:
         with contextlib.suppress(ProcessLookupError):
