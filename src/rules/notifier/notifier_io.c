@@ -13,6 +13,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/stopwatch.h"
 #include "discovery/discovery.h"
 #include "io/http_client/credential_fetcher.h"
@@ -36,6 +37,10 @@ struct section {
     void *owner;        /* Keeps `config` alive. The notifier's owner keeps `next` alive. */
     struct arena arena; /* Holds the URLs. */
     struct notifier_targets targets;
+
+    /* Until discovery has found an endpoint or that there is none, alerts wait in `early`. */
+    bool is_discovered;
+    struct notifier_queue early;
 };
 
 struct endpoint {
@@ -359,6 +364,28 @@ static void endpoint_send(struct endpoint *endpoint)
         post_batch(endpoint);
 }
 
+/* Queues alerts for each endpoint of a section. */
+static void section_send(struct notifier_io *notifier, size_t section,
+                         struct notifier_alert *const *texts, size_t n)
+{
+    for (struct endpoint *endpoint = notifier->endpoints; n && endpoint;
+         endpoint = endpoint->next) {
+        if (endpoint->section != section || endpoint->leaving)
+            continue;
+        size_t dropped = notifier_queue_add(&endpoint->queue, texts, n);
+        if (dropped)
+            log_warn("Alert notification queue full, dropping alerts",
+                     LOG_STR("component", STR("notifier")), LOG_STR("alertmanager", endpoint->url),
+                     LOG_INT("count", dropped));
+
+        counter_add_shared(endpoint->dropped, dropped);
+        counter_add(&notifier->stats.pushed, n);
+        counter_add(&notifier->stats.overflowed, dropped);
+        gauge_set(endpoint->queue_length, (double)endpoint->queue.n);
+        endpoint_send(endpoint);
+    }
+}
+
 static void endpoint_drain(struct endpoint *endpoint)
 {
     endpoint->leaving = true;
@@ -405,6 +432,7 @@ static void on_targets(void *arg, struct str consumer, const struct target_set *
     section->config = section->next;
     arena_reset(&section->arena);
     notifier_targets_build(section->config, set, &section->arena, &section->targets, &err);
+    section->is_discovered |= set->is_complete || section->targets.urls_count > 0;
     target_set_release(set);
 
     if (err.code != ERR_NONE)
@@ -421,6 +449,13 @@ static void on_targets(void *arg, struct str consumer, const struct target_set *
             endpoint_drain(endpoint);
     }
 
+    struct notifier_queue *early = &section->early;
+    if (section->is_discovered && early->n) {
+        const size_t before_wrap = min_size(early->n, early->room - early->first);
+        section_send(notifier, index, early->v + early->first, before_wrap);
+        section_send(notifier, index, early->v, early->n - before_wrap);
+        notifier_queue_deinit(early);
+    }
     count_discovered(notifier);
 }
 
@@ -428,6 +463,7 @@ static void on_targets(void *arg, struct str consumer, const struct target_set *
 
 static void section_deinit(struct notifier_io *notifier, struct section *section)
 {
+    notifier_queue_deinit(&section->early);
     replace_owner(notifier, &section->owner, NULL);
     arena_deinit(&section->arena);
 }
@@ -447,7 +483,9 @@ void notifier_io_apply(struct notifier_io *notifier, const struct alerting_confi
         if (i < before_count) {
             *section =
                 before[i]; /* The old targets stay in use until the next discovery update (F3). */
+            notifier_queue_deinit(&section->early); /* They may be meant for another entry. */
         } else {
+            section->early.capacity = notifier->options.queue_capacity;
             arena_init(&section->arena, ARENA_NO_LIMIT);
             section->name = arena_printf(&notifier->names, "config-%zu", i);
         }
@@ -480,11 +518,9 @@ void notifier_io_send(struct notifier_io *notifier, const struct alert_spec *ale
     struct arena arena;
     arena_init_recycled(&arena, ARENA_NO_LIMIT);
     for (size_t i = 0; i < notifier->sections_count; i++) {
-        const struct alertmanager_config *config = notifier->sections[i].config;
-        /* The section has had no discovery update yet, so it has no endpoints. */
-        if (!config)
-            continue;
-
+        struct section *section = &notifier->sections[i];
+        const struct alertmanager_config *config =
+            section->is_discovered ? section->config : section->next;
         struct alert_spec *relabeled = arena_alloc_array(&arena, n, sizeof *relabeled);
         size_t kept =
             notifier_relabel(config->alert_relabel, config->alert_relabel_count,
@@ -494,23 +530,11 @@ void notifier_io_send(struct notifier_io *notifier, const struct alert_spec *ale
         for (size_t k = 0; k < kept; k++)
             texts[k] = notifier_alert_new(&relabeled[k]);
 
-        for (struct endpoint *endpoint = notifier->endpoints, *next; kept && endpoint;
-             endpoint = next) {
-            next = endpoint->next;
-            if (endpoint->section != i || endpoint->leaving)
-                continue;
-            size_t dropped = notifier_queue_add(&endpoint->queue, texts, kept);
-            if (dropped)
-                log_warn("Alert notification queue full, dropping alerts",
-                         LOG_STR("component", STR("notifier")),
-                         LOG_STR("alertmanager", endpoint->url), LOG_INT("count", dropped));
-
-            counter_add_shared(endpoint->dropped, dropped);
-            counter_add(&notifier->stats.pushed, kept);
-            counter_add(&notifier->stats.overflowed, dropped);
-            gauge_set(endpoint->queue_length, (double)endpoint->queue.n);
-            endpoint_send(endpoint);
-        }
+        if (section->is_discovered)
+            section_send(notifier, i, texts, kept);
+        else
+            counter_add(&notifier->stats.overflowed,
+                        notifier_queue_add(&section->early, texts, kept));
 
         for (size_t k = 0; k < kept; k++)
             notifier_alert_release(texts[k]);

@@ -2,13 +2,15 @@
 one replica sees no data.
 """
 
+import json
 import os
+import threading
 import time
 
 import pytest
 
 from harness.base import TOCSIN, Server, Sink, call, free_port, get_json, run, scratch, wait_for
-from harness.http_lib import ScrapeTarget
+from harness.http_lib import HttpHandler, HttpServer, ScrapeTarget
 
 pytestmark = pytest.mark.release
 
@@ -190,3 +192,29 @@ def test_dangling_symlink_is_an_unreadable_rule_file():
         f.write("rule_files: [rules.yml]\n")
     got = run([TOCSIN, "--config.check", f"--config.file={at}/p.yml"])
     assert got[0] == 1 and 'rules.yml" does not exist' in got[2], got
+
+
+def test_alert_that_fires_before_its_alertmanager_is_discovered_is_not_dropped():
+    """The resend delay is an hour, so only the alert's first report can reach the Alertmanager."""
+    alertmanager, may_respond = Sink(), threading.Event()
+
+    class SlowDiscovery(HttpHandler):
+        def do_GET(self):
+            may_respond.wait(30)
+            targets = [{"targets": [f"127.0.0.1:{alertmanager.port}"]}]
+            self.respond(200, json.dumps(targets).encode(), Content_Type="application/json")
+
+    at = scratch()
+    with open(os.path.join(at, "rules.yml"), "w", encoding="utf-8") as f:
+        f.write("groups: [{name: g, interval: 1s, rules: [{alert: Early, expr: vector(1)}]}]")
+    discovery = {"http_sd_configs": [{"url": HttpServer(SlowDiscovery).url}]}
+    server = Server(
+        json.dumps({"rule_files": ["rules.yml"], "alerting": {"alertmanagers": [discovery]}}),
+        storage=at,
+        extra=[f"--storage.tsdb.path={at}/tsdb", "--rules.alert.resend-delay=1h"],
+    )
+    wait_for("the alert", lambda: b'"firing"' in call(server.port, "GET", "/api/v1/alerts").body)
+    may_respond.set()
+
+    wait_for("the posted alert", alertmanager.bodies)
+    assert [alert["labels"] for alert in alertmanager.bodies()[0]] == [{"alertname": "Early"}]

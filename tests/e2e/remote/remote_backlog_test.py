@@ -52,8 +52,6 @@ class Endpoint(HttpServer):
 
 def start(entries, **config):
     flags = ["--web.enable-lifecycle", "--storage.remote.flush-deadline=100ms"]
-    # The first evaluation of a rule can precede the discovery of its Alertmanager.
-    flags += ["--rules.alert.resend-delay=1s"]
     return Store(TOCSIN, scratch(), json.dumps({"remote_write": entries} | config), extra=flags)
 
 
