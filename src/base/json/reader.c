@@ -5,12 +5,13 @@
  * that prefix again. frames[depth] records the kind of the innermost open container and whether it
  * has an entry yet. Once `failed` is set, the position no longer changes.
  *
- * Most input consists of strings. They are scanned eight bytes at a time for the bytes that need
+ * Most input consists of strings. They are scanned sixteen bytes at a time for the bytes that need
  * attention: quotes, backslashes, control characters and non-ASCII bytes. */
 #include "base/json/reader.h"
 
 #include <stdio.h>
 
+#include "base/json/plain_int.h"
 #include "base/num.h"
 #include "base/utf8.h"
 
@@ -274,33 +275,10 @@ bool jr_element(struct json_reader *r)
 
 /* Strings */
 
-/* Sets the top bit of each byte that is a quote, a backslash, a control character or not ASCII.
- * Bytes above the lowest match may be false positives. */
-static inline uint64_t special_bytes(uint64_t v)
+/* Returns the offset of the first byte from `at` on that needs attention in a string. */
+static inline size_t plain_end(struct str text, size_t at)
 {
-    const uint64_t ones = 0x0101010101010101ull, tops = 0x8080808080808080ull;
-    uint64_t quote = v ^ (ones * '"'), slash = v ^ (ones * '\\');
-    uint64_t is_quote = (quote - ones) & ~quote;
-    uint64_t is_slash = (slash - ones) & ~slash;
-    uint64_t is_control = (v - ones * 0x20) & ~v;
-    return (is_quote | is_slash | is_control | v) & tops;
-}
-
-/* Returns the offset of the first special byte at or after `at`, or n. */
-static inline size_t plain_run(const char *p, size_t at, size_t n)
-{
-    while (n - at >= 8) {
-        uint64_t v;
-        memcpy(&v, p + at, sizeof v);
-        uint64_t marks = special_bytes(v);
-        if (marks)
-            return at + (size_t)__builtin_ctzll(marks) / 8;
-        at += 8;
-    }
-    while (at < n && p[at] != '"' && p[at] != '\\' && (uint8_t)p[at] >= 0x20 &&
-           (uint8_t)p[at] < 0x80)
-        at++;
-    return at;
+    return at + json_plain_length(str_of(text.p + at, text.n - at), /*html=*/false);
 }
 
 /* Validates and consumes the string at r->at. Sets *body to the text between the quotes, and *plain
@@ -311,7 +289,7 @@ static bool scan_string(struct json_reader *r, struct str *body, bool *plain)
     size_t n = r->text.n, at = r->at + 1;
     *plain = true;
     for (;;) {
-        at = plain_run(p, at, n);
+        at = plain_end(r->text, at);
         if (at >= n)
             return fail_end(r);
 
@@ -480,6 +458,38 @@ bool jr_member(struct json_reader *r, struct str *key)
     ASSERT(r->failed || (r->frames[r->depth] & FRAME_OBJECT));
     return next_entry(r, '}', "after object key:value pair") && expect_key(r) &&
            read_string(r, key) && parse_colon(r);
+}
+
+/* Takes a separator, unless that is 0, at most one space, and a string that needs no decoding. */
+static inline bool take_plain_string(struct str text, size_t *at, char separator, struct str *s)
+{
+    size_t start = *at;
+    if (text.n - start < sizeof ", \"\"" || (separator && text.p[start++] != separator))
+        return false;
+    start += text.p[start] == ' ';
+    if (text.p[start++] != '"')
+        return false;
+
+    const size_t end = plain_end(text, start);
+    *s = str_of(text.p + start, end - start);
+    *at = end + 1;
+    return end < text.n && text.p[end] == '"';
+}
+
+bool jr_string_member(struct json_reader *r, struct str *key, struct str *value)
+{
+    size_t at = r->at;
+    const uint8_t frame = r->frames[r->depth];
+    if (!r->failed && (frame & FRAME_OBJECT) &&
+        take_plain_string(r->text, &at, frame & FRAME_COMMA ? ',' : 0, key) &&
+        take_plain_string(r->text, &at, ':', value)) {
+        r->frames[r->depth] |= FRAME_COMMA;
+        r->at = at;
+        return true;
+    }
+
+    *value = STR_EMPTY;
+    return jr_member(r, key) && (jr_take_null(r) || jr_str(r, value));
 }
 
 /* Literals and numbers */

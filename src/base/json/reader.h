@@ -62,6 +62,9 @@ bool jr_object(struct json_reader *r);
  * object or on error. */
 bool jr_member(struct json_reader *r, struct str *key);
 
+/* Like jr_member(), but also reads the value, which must be a string or null. null is empty. */
+bool jr_string_member(struct json_reader *r, struct str *key, struct str *value);
+
 /* Consumes the opening bracket of an array. */
 bool jr_array(struct json_reader *r);
 

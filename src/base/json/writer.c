@@ -1,64 +1,16 @@
 /* Implements the JSON writer. Its only state is whether a comma must precede the next key or value.
  * That flag is cleared after an opening bracket or a key, and set after a value.
  *
- * Runs of bytes that need no escaping are found eight bytes at a time and copied at once. Most
+ * Runs of bytes that need no escaping are found sixteen bytes at a time and copied at once. Most
  * strings are a single run. */
 #include "base/json/writer.h"
 
+#include "base/json/plain_int.h"
 #include "base/num.h"
 #include "base/utf8.h"
 
 #include <math.h>
 #include <string.h>
-
-/* Classes of bytes for escaping. */
-enum { PLAIN = 0, ESCAPED = 1, HTML = 2, MULTIBYTE = 3 };
-
-static const uint8_t byte_class[256] = {
-    [0 ... 0x1F] = ESCAPED,
-    ['"'] = ESCAPED,
-    ['\\'] = ESCAPED,
-    ['<'] = HTML,
-    ['>'] = HTML,
-    ['&'] = HTML,
-    [0x80 ... 0xFF] = MULTIBYTE,
-};
-
-#define EVERY_BYTE(c) (UINT64_C(0x0101010101010101) * (uint64_t)(c))
-
-/* Returns nonzero if any of the eight bytes is not PLAIN. `(x - EVERY_BYTE(1)) & ~x` detects a zero
- * byte. '<' and '>' differ in one bit, as do '"' and '&', so each pair needs one test. */
-static uint64_t special_bytes(uint64_t x)
-{
-    uint64_t angle = (x | EVERY_BYTE(0x02)) ^ EVERY_BYTE('>');
-    uint64_t quote = (x | EVERY_BYTE(0x04)) ^ EVERY_BYTE('&');
-    uint64_t slash = x ^ EVERY_BYTE('\\');
-
-    uint64_t found = (x - EVERY_BYTE(0x20)) & ~x;
-    found |= (angle - EVERY_BYTE(1)) & ~angle;
-    found |= (quote - EVERY_BYTE(1)) & ~quote;
-    found |= (slash - EVERY_BYTE(1)) & ~slash;
-    return (found | x) & EVERY_BYTE(0x80);
-}
-
-static bool is_plain(uint8_t c, bool html)
-{
-    return byte_class[c] == PLAIN || (byte_class[c] == HTML && !html);
-}
-
-/* Returns the length of the prefix of s that needs no escaping. */
-static size_t plain_run(struct str s, bool html)
-{
-    size_t at = 0;
-    for (uint64_t x; s.n - at >= sizeof x; at += sizeof x) {
-        memcpy(&x, s.p + at, sizeof x);
-        if (special_bytes(x))
-            break;
-    }
-    while (at < s.n && is_plain((uint8_t)s.p[at], html))
-        at++;
-    return at;
-}
 
 void json_writer_init(struct json_writer *w, struct buf *out)
 {
@@ -181,8 +133,8 @@ void jw_kv(struct json_writer *w, struct str key, struct str value)
 {
     struct buf *out = w->out;
     /* The direct copy below would bypass the limit of a buffer. */
-    if (out->limit_bytes || plain_run(key, w->html) < key.n ||
-        plain_run(value, w->html) < value.n) {
+    if (out->limit_bytes || json_plain_length(key, w->html) < key.n ||
+        json_plain_length(value, w->html) < value.n) {
         jw_key(w, key);
         jw_str(w, value);
         return;
@@ -314,13 +266,13 @@ static size_t escape_multibyte(struct buf *out, struct str s)
 void json_escape(struct buf *out, struct str s, bool html)
 {
     for (size_t at = 0; at < s.n;) {
-        size_t run = plain_run(str_from(s, at), html);
+        size_t run = json_plain_length(str_from(s, at), html);
         buf_append(out, s.p + at, run);
         at += run;
         if (at == s.n)
             return;
 
-        if (byte_class[(uint8_t)s.p[at]] == MULTIBYTE)
+        if ((uint8_t)s.p[at] >= 0x80)
             at += escape_multibyte(out, str_from(s, at));
         else
             escape_ascii(out, s.p[at++]);

@@ -620,6 +620,39 @@ static void reading_only_first_json_value_ignores_trailing_text(void **state)
     assert_string_equal(err.text, "unexpected value");
 }
 
+/* Every prefix of the text is read both ways, from an allocation of exactly its size. */
+static void string_member_equals_a_key_followed_by_a_string(void **state)
+{
+    (void)state;
+    const struct str whole =
+        STR("{\"a\":\"b\", \"longer than sixteen bytes\": \"\",\"c\" :\"d\","
+            "\"\\n\":\"e\",\"f\":\"\\\"\xc3\xa9\",\"g\":null,\"h\":\"i\"\"j\"}");
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    size_t members_count = 0;
+    for (size_t n = 1; n <= whole.n; n++) {
+        char *text = memcpy(mem_alloc(n), whole.p, n);
+        struct json_reader one, other;
+        json_reader_init(&one, str_of(text, n), &arena);
+        json_reader_init(&other, str_of(text, n), &arena);
+        assert_true(jr_object(&one) && jr_object(&other));
+
+        for (members_count = 0;; members_count++) {
+            struct str key, value, other_key, other_value = STR_EMPTY;
+            const bool ok = jr_member(&other, &other_key) &&
+                            (jr_take_null(&other) || jr_str(&other, &other_value));
+            assert_int_equal(jr_string_member(&one, &key, &value), ok);
+            if (!ok)
+                break;
+            assert_true(str_eq(key, other_key) && str_eq(value, other_value));
+        }
+        assert_string_equal(one.err.text, other.err.text);
+        mem_free(text);
+    }
+    assert_int_equal(members_count, 7);
+    arena_deinit(&arena);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -641,6 +674,7 @@ int main(void)
         cmocka_unit_test(json_surrogate_pair_requires_high_then_low),
         cmocka_unit_test(json_string_bytes_are_handled_alike_at_every_offset),
         cmocka_unit_test(reading_only_first_json_value_ignores_trailing_text),
+        cmocka_unit_test(string_member_equals_a_key_followed_by_a_string),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
