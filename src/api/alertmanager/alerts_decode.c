@@ -13,11 +13,19 @@
 #include "base/url/url.h"
 #include "base/utf8.h"
 
+#include <stdlib.h>
+
 #define PAIRS_MAX 4096
 
 struct pairs {
     struct label *v;
     size_t n, capacity;
+
+    /* The names of the last set that had to be sorted, and their sorted positions without
+     * duplicates. The alerts of a request mostly have the same names in the same order. */
+    struct str *names;
+    size_t *order;
+    size_t names_count, names_capacity, order_count, order_capacity;
 };
 
 /* The alert that is being decoded. Its labels and annotations are in the decoder. */
@@ -33,8 +41,6 @@ struct decoder {
     struct arena *arena;
     const struct alerts_decode_options *options;
     struct pairs labels, annotations;
-    const struct label **order; /* Scratch space for sorting the annotations. */
-    size_t order_capacity;
     struct str valid_url; /* The last one checked. The alerts of one rule have the same. */
     struct buf errors;
     struct decoded_alerts *out;
@@ -60,17 +66,14 @@ static bool uri_valid(struct arena *arena, struct str uri)
 static bool read_pairs(struct decoder *decoder, struct pairs *pairs)
 {
     struct json_reader *reader = &decoder->json;
-    struct str key;
+    struct str key, value;
     if (jr_take_null(reader)) {
         pairs->n = 0;
         return false;
     }
 
     jr_object(reader);
-    while (jr_member(reader, &key)) {
-        struct str value = STR_EMPTY;
-        if (!jr_take_null(reader))
-            jr_str(reader, &value);
+    while (jr_string_member(reader, &key, &value)) {
         if (pairs->n == PAIRS_MAX)
             return jr_fail(reader, "more than %d pairs in one set", PAIRS_MAX);
         ARENA_RESERVE(decoder->arena, pairs->v, pairs->capacity, pairs->n + 1);
@@ -107,32 +110,56 @@ static bool read_alert(struct decoder *decoder, struct posted_alert *posted)
     return !reader->failed;
 }
 
-static int by_name_and_position(const void *a, const void *b)
+static int by_name_and_position(const void *a, const void *b, void *names)
 {
-    const struct label *x = *(const struct label *const *)a, *y = *(const struct label *const *)b;
-    const int order = str_cmp(x->name, y->name);
+    const size_t x = *(const size_t *)a, y = *(const size_t *)b;
+    const int order = str_cmp(((const struct str *)names)[x], ((const struct str *)names)[y]);
     return order ? order : (x > y) - (x < y);
 }
 
-/* Returns a copy of the annotations in the arena, sorted by name and with the last of any
- * duplicates. labels_normalize() is unsuitable because it drops empty values. */
-static struct labels sorted_annotations(struct decoder *decoder)
+static bool has_known_order(const struct pairs *pairs)
 {
-    const size_t count = decoder->annotations.n;
-    if (count == 0)
+    bool is_known = pairs->n == pairs->names_count;
+    for (size_t i = 0; is_known && i < pairs->n; i++)
+        is_known = str_eq(pairs->v[i].name, pairs->names[i]);
+    return is_known;
+}
+
+/* Of several equal names, the last one counts. */
+static void find_order(struct arena *arena, struct pairs *pairs)
+{
+    const size_t count = pairs->names_count = pairs->n;
+    ARENA_RESERVE(arena, pairs->names, pairs->names_capacity, count);
+    ARENA_RESERVE(arena, pairs->order, pairs->order_capacity, count);
+    for (size_t i = 0; i < count; i++) {
+        pairs->names[i] = pairs->v[i].name;
+        pairs->order[i] = i;
+    }
+    qsort_r(pairs->order, count, sizeof *pairs->order, by_name_and_position, pairs->names);
+
+    pairs->order_count = 0;
+    for (size_t i = 0; i < count; i++)
+        if (i + 1 == count ||
+            !str_eq(pairs->names[pairs->order[i]], pairs->names[pairs->order[i + 1]]))
+            pairs->order[pairs->order_count++] = pairs->order[i];
+}
+
+enum empty_values { EMPTY_VALUES_KEPT, EMPTY_VALUES_DROPPED };
+
+/* Returns a copy of the pairs in the arena, sorted by name and without duplicates. */
+static struct labels sorted_pairs(struct arena *arena, struct pairs *pairs, enum empty_values empty)
+{
+    if (pairs->n == 0)
         return (struct labels){ 0 };
+    if (!has_known_order(pairs))
+        find_order(arena, pairs);
 
-    ARENA_RESERVE(decoder->arena, decoder->order, decoder->order_capacity, count);
-    for (size_t i = 0; i < count; i++)
-        decoder->order[i] = &decoder->annotations.v[i];
-    mem_sort(decoder->order, count, sizeof *decoder->order, by_name_and_position);
-
-    struct label *unique = arena_alloc_array(decoder->arena, count, sizeof *unique);
-    size_t unique_count = 0;
-    for (size_t i = 0; i < count; i++)
-        if (i + 1 == count || !str_eq(decoder->order[i]->name, decoder->order[i + 1]->name))
-            unique[unique_count++] = *decoder->order[i];
-    return (struct labels){ unique, unique_count };
+    struct label *sorted = arena_alloc_array(arena, pairs->order_count, sizeof *sorted);
+    size_t count = 0;
+    for (size_t i = 0; i < pairs->order_count; i++)
+        if (pairs->v[pairs->order[i]].value.n > 0 || empty == EMPTY_VALUES_KEPT)
+            sorted[count++] = pairs->v[pairs->order[i]];
+    return (struct labels){ sorted, count };
 }
 
 /* The reader has replaced invalid UTF-8, so only a name can be invalid. */
@@ -159,15 +186,6 @@ static bool check_alert(const struct alert_spec *spec, bool classic, struct err 
     return check_label_set(spec->annotations, "annotations", classic, err);
 }
 
-static struct labels copy_pairs(struct arena *arena, struct labels labels)
-{
-    if (labels.n == 0)
-        return (struct labels){ 0 };
-    struct label *copy = arena_alloc_array(arena, labels.n, sizeof *copy);
-    memcpy(copy, labels.v, labels.n * sizeof *copy);
-    return (struct labels){ copy, labels.n };
-}
-
 static int32_t local_offset_s(const struct alerts_decode_options *options, struct wire_time time)
 {
     struct zone_offset local;
@@ -181,8 +199,8 @@ static void add_alert(struct decoder *decoder, const struct posted_alert *posted
 {
     const struct alerts_decode_options *options = decoder->options;
     struct alert_spec spec = {
-        .labels = labels_normalize(decoder->labels.v, decoder->labels.n),
-        .annotations = sorted_annotations(decoder),
+        .labels = sorted_pairs(decoder->arena, &decoder->labels, EMPTY_VALUES_DROPPED),
+        .annotations = sorted_pairs(decoder->arena, &decoder->annotations, EMPTY_VALUES_KEPT),
         .generator_url = posted->generator_url,
         .updated_at = options->now,
         .starts_at = posted->starts_at,
@@ -219,8 +237,6 @@ static void add_alert(struct decoder *decoder, const struct posted_alert *posted
         return;
     }
 
-    /* The labels are still in the decoder's array, which the next alert overwrites. */
-    spec.labels = copy_pairs(decoder->arena, spec.labels);
     spec.fp = labels_fingerprint(spec.labels);
     ARENA_RESERVE(decoder->arena, decoder->specs, decoder->capacity, decoder->out->specs_count + 1);
     decoder->out->specs = decoder->specs;

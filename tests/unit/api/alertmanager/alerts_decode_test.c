@@ -181,6 +181,28 @@ static void alert_annotations_keep_empty_values_and_last_duplicate(void **state)
     assert_str(in.specs[0].annotations.v[0].value, "2");
 }
 
+/* The second alert has the names of the first, and the third has as many in another order. */
+static void each_alert_of_a_request_has_its_own_sorted_labels(void **state)
+{
+    (void)state;
+    const struct decoded_alerts in =
+        decode_accepted("[{\"labels\":{\"b\":\"1\",\"a\":\"2\",\"b\":\"3\"}},"
+                        "{\"labels\":{\"b\":\"4\",\"a\":\"5\",\"b\":\"\"}},"
+                        "{\"labels\":{\"b\":\"6\",\"c\":\"7\",\"a\":\"8\"}}]",
+                        /*classic=*/false);
+    static const char *const expected[] = { "a2b3", "a5", "a8b6c7" };
+    assert_int_equal(in.specs_count, ARRAY_LEN(expected));
+    for (size_t i = 0; i < ARRAY_LEN(expected); i++) {
+        struct buf text = { 0 };
+        for (size_t k = 0; k < in.specs[i].labels.n; k++) {
+            buf_str(&text, in.specs[i].labels.v[k].name);
+            buf_str(&text, in.specs[i].labels.v[k].value);
+        }
+        assert_string_equal(text.p, expected[i]);
+        buf_deinit(&text);
+    }
+}
+
 /* An invalid escape such as "100%" is accepted in the fragment and the query, but not in the path.
  * Code 601 is go-openapi's error for a wrong format. */
 static void alert_generator_url_is_validated_without_fragment(void **state)
@@ -451,6 +473,7 @@ int main(void)
         cmocka_unit_test(valid_alerts_are_kept_beside_invalid_ones),
         cmocka_unit_test(classic_mode_rejects_utf8_label_names_in_alerts),
         cmocka_unit_test(alert_annotations_keep_empty_values_and_last_duplicate),
+        cmocka_unit_test(each_alert_of_a_request_has_its_own_sorted_labels),
         cmocka_unit_test(alert_generator_url_is_validated_without_fragment),
         cmocka_unit_test(alert_times_keep_zone_and_alert_resolves_at_its_end),
         cmocka_unit_test(posted_alert_fields_are_decoded_like_go_json),
