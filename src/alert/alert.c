@@ -55,21 +55,18 @@ static struct label unpack_pair(struct alert_walk *walk)
     return pair;
 }
 
-/* Creates an alert, except for the hashes of its labels. */
-static struct alert *pack_alert(struct alert_schema_table *schemas, const struct alert_spec *spec)
+/* Creates an alert, except for its labels and their hashes. It takes over the schema. */
+static struct alert *pack_content(struct alert_schema *schema, size_t labels_bytes,
+                                  const struct alert_spec *spec)
 {
-    struct alert_schema *schema = alert_schema_get(schemas, spec);
-    ASSERT(schema->labels_count == spec->labels.n &&
-           schema->annotations_count == spec->annotations.n); /* A3 */
-    const struct label *labels = schema->pairs, *annotations = labels + schema->labels_count;
-    const size_t labels_bytes = values_bytes(spec->labels, labels);
+    ASSERT(schema->annotations_count == spec->annotations.n); /* A3 */
+    const struct label *annotations = schema->pairs + schema->labels_count;
     const size_t bytes = labels_bytes + values_bytes(spec->annotations, annotations);
 
     struct alert *alert = mem_alloc(sizeof *alert + bytes);
     alert->schema = schema;
     alert->annotations_at = u32_from_size(labels_bytes);
-    char *end = pack_values(alert->values, spec->labels, labels);
-    end = pack_values(end, spec->annotations, annotations);
+    const char *end = pack_values(alert->values + labels_bytes, spec->annotations, annotations);
     ASSERT(end == alert->values + bytes);
 
     alert->starts_at = spec->starts_at;
@@ -87,7 +84,10 @@ fingerprint alert_spec_fingerprint(const struct alert_spec *spec)
 
 struct alert *alert_new(struct alert_schema_table *schemas, const struct alert_spec *spec)
 {
-    struct alert *alert = pack_alert(schemas, spec);
+    struct alert_schema *schema = alert_schema_get(schemas, spec);
+    ASSERT(schema->labels_count == spec->labels.n); /* A3 */
+    struct alert *alert = pack_content(schema, values_bytes(spec->labels, schema->pairs), spec);
+    pack_values(alert->values, spec->labels, schema->pairs);
     alert->fp = alert_spec_fingerprint(spec);
     alert->nflog_hash = labels_nflog_hash(spec->labels);
     return alert;
@@ -96,7 +96,9 @@ struct alert *alert_new(struct alert_schema_table *schemas, const struct alert_s
 struct alert *alert_new_version(struct alert_schema_table *schemas, const struct alert *previous,
                                 const struct alert_spec *spec)
 {
-    struct alert *alert = pack_alert(schemas, spec);
+    struct alert_schema *schema = alert_schema_get_version(schemas, previous->schema, spec);
+    struct alert *alert = pack_content(schema, previous->annotations_at, spec);
+    memcpy(alert->values, previous->values, previous->annotations_at);
     alert->fp = previous->fp;
     alert->nflog_hash = previous->nflog_hash;
     return alert;

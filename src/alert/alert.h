@@ -27,6 +27,7 @@ struct alert_schema {
     uint32_t labels_count, annotations_count;
     uint32_t job_at, instance_at; /* Where alert_compare() finds them, or labels_count. */
     uint64_t hash;                /* The hash of the generator URL and the names. */
+    uint64_t labels_id; /* Schemas with the same ID have the same label names and defaults. */
     struct str generator_url;
 
     /* The sorted labels, followed by the sorted annotations. The values are defaults, which come
@@ -93,7 +94,7 @@ struct alert_schema_table;
  * the alert gets a private schema. */
 struct alert *alert_new(struct alert_schema_table *schemas, const struct alert_spec *spec);
 
-/* Like alert_new(), but spec has the labels of `previous`, so they need not be hashed again. */
+/* Like alert_new(), but takes the packed labels and their hashes from `previous`. */
 struct alert *alert_new_version(struct alert_schema_table *schemas, const struct alert *previous,
                                 const struct alert_spec *spec);
 struct alert *alert_retain(const struct alert *alert);

@@ -23,10 +23,9 @@ static uint64_t hash_names(struct labels labels, uint64_t seed)
     return seed;
 }
 
-static uint64_t hash_of(const struct alert_spec *spec)
+static uint64_t hash_of(const struct alert_spec *spec, uint64_t labels_hash)
 {
-    uint64_t h = str_hash(spec->generator_url, spec->labels.n);
-    return hash_names(spec->annotations, hash_names(spec->labels, h));
+    return hash_names(spec->annotations, str_hash(spec->generator_url, labels_hash));
 }
 
 static struct str default_value(struct label pair)
@@ -58,22 +57,26 @@ static uint32_t position_of(struct labels labels, struct str name)
     return u32_from_size(at);
 }
 
-static struct alert_schema *schema_new(const struct alert_spec *spec, uint64_t hash)
+static struct alert_schema *schema_new(const struct alert_schema *previous,
+                                       const struct alert_spec *spec, uint64_t hash)
 {
-    size_t count = spec->labels.n + spec->annotations.n;
-    size_t bytes =
-        pairs_bytes(spec->labels) + pairs_bytes(spec->annotations) + spec->generator_url.n;
+    static _Atomic uint64_t last_labels_id;
+    const struct labels labels =
+        previous ? (struct labels){ previous->pairs, previous->labels_count } : spec->labels;
+    size_t count = labels.n + spec->annotations.n;
+    size_t bytes = pairs_bytes(labels) + pairs_bytes(spec->annotations) + spec->generator_url.n;
     struct alert_schema *schema = mem_alloc(sizeof *schema + count * sizeof(struct label) + bytes);
     char *text = (char *)(schema->pairs + count);
 
-    schema->labels_count = u32_from_size(spec->labels.n);
+    schema->labels_count = u32_from_size(labels.n);
     schema->annotations_count = u32_from_size(spec->annotations.n);
-    schema->job_at = position_of(spec->labels, STR("job"));
-    schema->instance_at = position_of(spec->labels, STR("instance"));
+    schema->job_at = position_of(labels, STR("job"));
+    schema->instance_at = position_of(labels, STR("instance"));
     schema->hash = hash;
+    schema->labels_id = previous ? previous->labels_id : ++last_labels_id;
 
-    copy_pairs(schema->pairs, &text, spec->labels);
-    copy_pairs(schema->pairs + spec->labels.n, &text, spec->annotations);
+    copy_pairs(schema->pairs, &text, labels);
+    copy_pairs(schema->pairs + labels.n, &text, spec->annotations);
     schema->generator_url = str_copy_to(&text, spec->generator_url);
     ASSERT(text == (char *)(schema->pairs + count) + bytes);
 
@@ -89,12 +92,14 @@ static bool names_equal(const struct label *pairs, struct labels labels)
     return true;
 }
 
-static bool schema_matches(const struct alert_schema *schema, const struct alert_spec *spec)
+static bool schema_matches(const struct alert_schema *schema, const struct alert_schema *previous,
+                           const struct alert_spec *spec)
 {
-    return schema->labels_count == spec->labels.n &&
-           schema->annotations_count == spec->annotations.n &&
+    const bool has_labels = previous ? schema->labels_id == previous->labels_id
+                                     : schema->labels_count == spec->labels.n &&
+                                           names_equal(schema->pairs, spec->labels);
+    return has_labels && schema->annotations_count == spec->annotations.n &&
            str_eq(schema->generator_url, spec->generator_url) &&
-           names_equal(schema->pairs, spec->labels) &&
            names_equal(schema->pairs + schema->labels_count, spec->annotations);
 }
 
@@ -110,20 +115,37 @@ void alert_schema_release(struct alert_schema *schema)
         mem_free(schema);
 }
 
-struct alert_schema *alert_schema_get(struct alert_schema_table *table,
-                                      const struct alert_spec *spec)
+/* Finds or creates the schema with a hash. One for a new version has the labels of `previous`. */
+static struct alert_schema *intern(struct alert_schema_table *table,
+                                   const struct alert_schema *previous,
+                                   const struct alert_spec *spec, uint64_t hash)
 {
-    uint64_t hash = hash_of(spec);
-    struct alert_schema *schema = table ? map64_get(&table->by_hash, hash) : NULL;
-    if (schema && schema_matches(schema, spec))
-        return retain(schema);
-    if (!table || schema) /* F3 */
-        return schema_new(spec, hash);
+    struct alert_schema *known = table ? map64_get(&table->by_hash, hash) : NULL;
+    if (known && schema_matches(known, previous, spec))
+        return retain(known);
 
-    schema = schema_new(spec, hash);
+    struct alert_schema *schema = schema_new(previous, spec, hash);
+    if (!table || known) /* F3 */
+        return schema;
     alert_schema_table_sweep(table, SWEPT_PER_NEW);
     map64_put(&table->by_hash, hash, retain(schema));
     return schema;
+}
+
+struct alert_schema *alert_schema_get(struct alert_schema_table *table,
+                                      const struct alert_spec *spec)
+{
+    return intern(table, /*previous=*/nullptr, spec,
+                  hash_of(spec, hash_names(spec->labels, spec->labels.n)));
+}
+
+struct alert_schema *alert_schema_get_version(struct alert_schema_table *table,
+                                              struct alert_schema *previous,
+                                              const struct alert_spec *spec)
+{
+    if (schema_matches(previous, previous, spec))
+        return retain(previous);
+    return intern(table, previous, spec, hash_of(spec, previous->labels_id));
 }
 
 void alert_schema_table_sweep(struct alert_schema_table *table, size_t buckets)

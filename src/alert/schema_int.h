@@ -13,6 +13,12 @@
 struct alert_schema *alert_schema_get(struct alert_schema_table *table,
                                       const struct alert_spec *spec);
 
+/* Like alert_schema_get(), but the result has the labels_id of `previous`. The labels of spec are
+ * not read. */
+struct alert_schema *alert_schema_get_version(struct alert_schema_table *table,
+                                              struct alert_schema *previous,
+                                              const struct alert_spec *spec);
+
 /* Examines the given number of buckets and releases the unused schemas in them. */
 void alert_schema_table_sweep(struct alert_schema_table *table, size_t buckets);
 void alert_schema_release(struct alert_schema *schema);

@@ -201,7 +201,7 @@ void alert_store_prefetch(const struct alert_store *store, const fingerprint *fp
         if (!slot)
             continue;
         mem_prefetch(slot->reports, sizeof *slot->reports + 2 * sizeof *slot->reports->v);
-        mem_prefetch(slot->value, 2 * sizeof *slot->value);
+        mem_prefetch(slot->value, 4 * sizeof *slot->value);
         __builtin_prefetch(slot->cache[ALERT_CACHE_DISPATCH]);
     }
 }

@@ -146,6 +146,39 @@ static void sweep_in_single_steps_visits_all_buckets(void **state)
     alert_schema_table_deinit(&table);
 }
 
+/* The two alerts create schemas with different defaults for `job`. Each then gets the generator URL
+ * of the other, as when two servers send both. */
+static void new_version_keeps_its_labels_under_another_generator_url(void **state)
+{
+    (void)state;
+    const struct label labels[] = { { STR("job"), STR("x") }, { STR("job"), STR("y") } };
+    const struct label summary = { STR("summary"), STR("text") };
+    const struct str urls[] = { STR("u"), STR("v") };
+    struct alert_schema_table table = { 0 };
+    struct alert *alerts[2];
+    for (size_t i = 0; i < 2; i++)
+        alerts[i] = alert_new(
+            &table, &(struct alert_spec){ .labels = { &labels[i], 1 }, .generator_url = urls[i] });
+
+    for (size_t i = 0; i < 2; i++) {
+        const struct alert_spec spec = { .annotations = { &summary, 1 },
+                                         .generator_url = urls[1 - i] };
+        struct alert *version = alert_new_version(&table, alerts[i], &spec);
+        struct alert *same = alert_new_version(&table, alerts[i], &spec);
+        alert_release(alerts[i]);
+
+        struct alert_walk walk = alert_walk_annotations(version);
+        struct label annotation;
+        assert_true(alert_walk_next(&walk, &annotation) && str_eq(annotation.value, summary.value));
+        assert_true(str_eq(alert_label_value(version, STR("job")), labels[i].value));
+        assert_true(str_eq(version->schema->generator_url, urls[1 - i]));
+        assert_ptr_equal(version->schema, same->schema);
+        alert_release(version);
+        alert_release(same);
+    }
+    alert_schema_table_deinit(&table);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -153,6 +186,7 @@ int main(void)
         cmocka_unit_test(table_size_stays_proportional_to_live_schemas),
         cmocka_unit_test(schemas_with_equal_hash_are_distinguished),
         cmocka_unit_test(sweep_in_single_steps_visits_all_buckets),
+        cmocka_unit_test(new_version_keeps_its_labels_under_another_generator_url),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
