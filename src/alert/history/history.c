@@ -55,7 +55,8 @@ struct block {
     /* The range of the events' times, and the latest origin_time(). A view may read them and
      * `kinds` only in a compressed block, which never changes. */
     wall_ms oldest, newest, newest_origin;
-    uint32_t kinds; /* The stored_kind_bit() of each event. */
+    uint32_t kinds;       /* The stored_kind_bit() of each event. */
+    bool has_corrections; /* The origin_time() of some event is not its time. */
 
     uint32_t *keys; /* See B5. */
     size_t keys_count;
@@ -379,7 +380,8 @@ static void compress_old_blocks(struct history *history)
                                 .oldest = plain->oldest,
                                 .newest = plain->newest,
                                 .newest_origin = plain->newest_origin,
-                                .kinds = plain->kinds };
+                                .kinds = plain->kinds,
+                                .has_corrections = plain->has_corrections };
         refcount_init(&copy->refs);
         memcpy(copy->bytes, frame.p, frame.n);
         index_block(copy, plain);
@@ -434,6 +436,7 @@ static void block_append(struct block *block, struct entry entry)
     block->newest = max_i64(block->newest, entry.at);
     block->newest_origin = max_i64(block->newest_origin, entry.origin);
     block->kinds |= stored_kind_bit(entry.encoded);
+    block->has_corrections |= entry.origin != entry.at;
 }
 
 static void append(struct history *history, struct entry entry)
@@ -632,6 +635,21 @@ static struct history_event decode_stored(struct str encoded, struct arena *aren
     return event;
 }
 
+/* Returns the entry for an event of a block, for which it usually decodes only the time. */
+static struct entry stored_entry(const struct block *block, struct str encoded, struct arena *arena)
+{
+    if (block->has_corrections) {
+        const struct history_event event = decode_stored(encoded, arena);
+        return entry_of(&event, encoded);
+    }
+    struct str rest = encoded;
+    uint64_t kind;
+    wall_ms at;
+    const bool ok = uvarint_take(&rest, &kind) && varint_take(&rest, &at);
+    ASSERT(ok);
+    return (struct entry){ .encoded = encoded, .at = at, .origin = at };
+}
+
 /* Returns the encoded events of a block. If it is compressed, they replace the contents of
  * `space`. */
 static const char *plain_bytes(const struct block *block, struct buf *space)
@@ -758,10 +776,10 @@ static void rewrite_block(struct history *history, size_t index, const struct en
     const struct str_list stored = list_events(block, block->used, &arena);
     size_t next = 0;
     for (size_t i = 0; i < stored.n; i++) {
-        const struct history_event event = decode_stored(stored.v[i], &arena);
-        for (; next < n && added[next].at < event.at; next++)
+        const struct entry entry = stored_entry(block, stored.v[i], &arena);
+        for (; next < n && added[next].at < entry.at; next++)
             entry_list_add(&merged, &arena, added[next]);
-        entry_list_add(&merged, &arena, entry_of(&event, stored.v[i]));
+        entry_list_add(&merged, &arena, entry);
     }
     for (; next < n; next++)
         entry_list_add(&merged, &arena, added[next]);
@@ -870,26 +888,47 @@ static uint64_t identity_of(const struct history_event *event, struct str node)
     return hash;
 }
 
-static bool add_identity(void *identities, const struct history_event *event)
+static void add_identity(struct map64 *identities, const struct history_event *event)
 {
     map64_put(identities, identity_of(event, event->node), identities);
-    return true;
 }
 
-/* Collects the identities of the events in each block that could contain one of the entries. */
+static bool may_contain_any(const struct block *block, struct entry_list entries)
+{
+    for (size_t i = 0; i < entries.n; i++)
+        if (entries.v[i].origin >= block->oldest && entries.v[i].origin <= block->newest_origin)
+            return true;
+    return false;
+}
+
+/* Collects the identities of the stored events that have the origin_time() of an entry. */
 static void collect_identities(const struct history *history, struct entry_list entries,
                                struct map64 *identities)
 {
+    struct map64 origins = { 0 };
+    for (size_t i = 0; i < entries.n; i++)
+        map64_put(&origins, (uint64_t)entries.v[i].origin, &origins);
+
+    struct buf space = { 0 };
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
     for (size_t i = 0; i < history->count; i++) {
         const struct block *block = history->blocks[i];
-        for (size_t k = 0; k < entries.n; k++) {
-            if (entries.v[k].origin >= block->oldest &&
-                entries.v[k].origin <= block->newest_origin) {
-                visit_block(block, block->used, /*needs=*/NULL, add_identity, identities);
-                break;
-            }
+        if (!may_contain_any(block, entries))
+            continue;
+        const char *bytes = plain_bytes(block, &space);
+        for (size_t end = block->used; end > 0;) {
+            const struct entry entry = stored_entry(block, take_last(bytes, &end), &arena);
+            if (!map64_get(&origins, (uint64_t)entry.origin))
+                continue;
+            const struct history_event event = decode_stored(entry.encoded, &arena);
+            add_identity(identities, &event);
         }
+        arena_reset(&arena);
     }
+    arena_deinit(&arena);
+    buf_deinit(&space);
+    map64_deinit(&origins);
 }
 
 void history_on_merge(struct history *history, history_event_fn *merged, void *arg)
