@@ -8,6 +8,8 @@
  * - A small batch is sent in packets, one message per record, directly to up to
  *   GOSSIP_DIRECT_MEMBERS members. The records are then queued as transmitted once, and the gossip
  *   tick retransmits them in case of packet loss.
+ * - If a packet under tocsin's keys goes to every member, the queued records travel in it instead,
+ *   and for the last time. A busy cluster sends such packets more often than the tick.
  * - A large batch is sent to every member over TCP, in Parts of more than 700 bytes. Alertmanager
  *   does not relay Parts of that size, so a burst is not multiplied by the number of members.
  * - Messages under tocsin's keys go only to tocsin members, in packets or batched under BATCH_KEY
@@ -386,10 +388,33 @@ static void send_to_all(struct gossip *gossip, struct node *const *targets, size
         send_sealed(gossip, targets[i]->addr, sealed);
 }
 
+/* Sends gossip->parts to all other members, with the queued records that fit into `room` bytes.
+ * Those are then done, and the tick is postponed if no others remain. */
+static void send_with_records(struct gossip *gossip, struct node *const *targets, size_t count,
+                              size_t room)
+{
+    struct broadcast_state *state = &gossip->broadcast;
+    struct queue_item *items[GOSSIP_PARTS_MAX];
+    const size_t items_count = queue_select(&state->user, &room, USER_OVERHEAD, items,
+                                            GOSSIP_PARTS_MAX - gossip->parts.count);
+    for (size_t i = 0; i < items_count; i++) {
+        packet_parts_add(&gossip->parts, MSG_USER, items[i]->bytes);
+        counter_add(&gossip->stats->sent_update, count);
+        counter_add(&gossip->stats->sent_size_update, count * items[i]->bytes.n);
+        queue_sent(&state->user, items[i], /*limit=*/1);
+    }
+    send_to_all(gossip, targets, count);
+
+    if (state->membership.count + state->user.count == 0) {
+        state->last_tick = gossip->now;
+        timer_disarm(&gossip->timers, &state->tick_timer.entry);
+    }
+}
+
 /* Sends each item that is not marked as bulk as a separate user message, in as few packets as
- * possible. */
+ * possible. The last packet also takes queued records if `carries_records` is set. */
 static void flush_packets(struct gossip *gossip, const struct pending_message_list *list,
-                          struct node *const *targets, size_t count)
+                          struct node *const *targets, size_t count, bool carries_records)
 {
     size_t used = 0, room = packet_budget(gossip);
     packet_parts_reset(&gossip->parts);
@@ -415,7 +440,9 @@ static void flush_packets(struct gossip *gossip, const struct pending_message_li
         counter_add(&gossip->stats->sent_size_update, count * gossip->message.n);
     }
 
-    if (gossip->parts.count > 0)
+    if (gossip->parts.count > 0 && carries_records)
+        send_with_records(gossip, targets, count, room - used);
+    else if (gossip->parts.count > 0)
         send_to_all(gossip, targets, count);
 }
 
@@ -557,13 +584,17 @@ static void flush_tocsin_messages(struct gossip *gossip, struct pending_message_
 {
     size_t count = 0;
     struct node **targets = mem_alloc_array(gossip->nodes_count, sizeof(struct node *));
-    for (size_t i = 0; i < gossip->nodes_count; i++)
+    bool reaches_all = true;
+    for (size_t i = 0; i < gossip->nodes_count; i++) {
         if (receives_tocsin_keys(gossip, gossip->nodes[i], audience))
             targets[count++] = gossip->nodes[i];
+        else if (is_gossip_target(gossip, gossip->nodes[i], NULL))
+            reaches_all = false;
+    }
 
     if (count > 0) {
         mark_bulk(gossip, list, packet_budget(gossip) - USER_OVERHEAD);
-        flush_packets(gossip, list, targets, count);
+        flush_packets(gossip, list, targets, count, /*carries_records=*/reaches_all);
         flush_streams(gossip, list, audience);
     }
 
@@ -580,7 +611,7 @@ static void flush_records(struct gossip *gossip)
     mark_bulk(gossip, list, GOSSIP_OVERSIZE_BYTES);
     size_t count = nodes_pick(gossip, GOSSIP_DIRECT_MEMBERS, is_other_member, NULL, targets);
     if (count > 0)
-        flush_packets(gossip, list, targets, count);
+        flush_packets(gossip, list, targets, count, /*carries_records=*/false);
 
     for (size_t i = 0; i < list->count; i++) {
         if (list->items[i]->bulk)

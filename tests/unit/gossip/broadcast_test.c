@@ -80,6 +80,32 @@ static void local_update_is_retransmitted_twice(void **state)
     assert_int_equal(queued_updates(), 0);
 }
 
+static void message_for_all_members_carries_the_last_retransmission(void **state)
+{
+    (void)state;
+    add_tocsins(2);
+    drain_gossip_queues();
+    relay("nfl", STR("record"));
+
+    broadcast("tocsin.x", STR("status"));
+
+    assert_int_equal(count_sent(MSG_USER), 2 * 2);
+    assert_int_equal(queued_updates(), 0);
+}
+
+static void message_that_omits_an_alertmanager_carries_no_retransmission(void **state)
+{
+    (void)state;
+    add_three_mixed_members();
+    begin_batch();
+
+    broadcast("tocsin.x", STR("status"));
+    flush_batch();
+
+    assert_int_equal(count_sent(MSG_USER), 1);
+    assert_int_equal(queued_updates(), 1);
+}
+
 /* An update is transmitted three times. None of these is used up while the node is alone. */
 static void update_without_members_stays_queued(void **state)
 {
@@ -921,6 +947,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(local_update_reaches_all_members_in_one_step),
         TEST(local_update_is_retransmitted_twice),
+        TEST(message_for_all_members_carries_the_last_retransmission),
+        TEST(message_that_omits_an_alertmanager_carries_no_retransmission),
         TEST(update_without_members_stays_queued),
         TEST(update_with_empty_or_overlong_key_is_ignored),
         TEST(sent_metrics_count_each_recipient),
