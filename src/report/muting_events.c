@@ -26,6 +26,13 @@ enum {
     SLICE_STEPS = 1000 * MATCHER_STEPS_PER_ALERT,
     PAUSE_MS = 10,
 
+    /* While inhibiting alerts change in such numbers, a review waits for the rest of them. It would
+     * otherwise record each target once for every source that takes over from another. */
+    BURST_CHANGES = 32,
+    BURST_PAUSE_MS = 50,
+    POSTPONEMENTS_MAX = 10,
+
+    CAUSE_TEXTS_BYTES_MAX = 1 << 20,
     WORD_BITS = 64,
     COMMENT_RUNES_MAX = 256, /* Each muted alert has a copy of the comment. */
     WAIT_MS_MAX = 3600 * 1000,
@@ -133,6 +140,10 @@ static void on_silence_changed(void *arg, const struct silence *silence)
 static void on_source_changed(void *arg, const struct inhibit_rule *rule, struct labels source)
 {
     struct reporter *reporter = arg;
+    reporter->muting.changes_count++;
+    if (reporter->muting.marks_all)
+        return;
+
     arena_reset(&reporter->scratch);
     struct label *equal = arena_alloc_array(&reporter->scratch, rule->equal_count, sizeof *equal);
     size_t count = 0;
@@ -226,36 +237,48 @@ static struct str describe_time_intervals(struct reporter *reporter, const struc
     return buf_view(&reporter->text);
 }
 
-/* The alerts of one slice often have the same inhibitor, which is then named only once. */
-struct last_inhibition {
-    fingerprint source;
-    struct buf text;
-};
+static void forget_causes(struct muting_review *review)
+{
+    map64_deinit(&review->causes);
+    arena_deinit(&review->cause_texts);
+    arena_init(&review->cause_texts, ARENA_NO_LIMIT);
+}
+
+/* Many alerts have the same inhibitor, which is named only once in a review. */
+static struct str describe_inhibition(struct reporter *reporter, fingerprint source)
+{
+    struct muting_review *review = &reporter->muting;
+    struct str *text = map64_get(&review->causes, source);
+    if (text)
+        return *text;
+    if (review->cause_texts.used_bytes > CAUSE_TEXTS_BYTES_MAX)
+        forget_causes(review);
+
+    const struct alert_slot *by = alert_store_get(reporter->alerts, source);
+    ASSERT(by); /* The inhibitor holds a reference. */
+    const struct str parts[] = {
+        STR(INHIBITION_CAUSE),
+        naming_alert_with_severity(&reporter->scratch, alert_labels(by->value, &reporter->scratch))
+    };
+    text = ARENA_NEW(&review->cause_texts, struct str);
+    *text = arena_concat(&review->cause_texts, parts, ARRAY_LEN(parts));
+    map64_put(&review->causes, source, text);
+    return *text;
+}
 
 /* Returns a description of what mutes the alert, or an empty string if nothing does. It is valid
  * until the next description. */
-static struct str describe_mute(struct reporter *reporter, struct alert_slot *slot,
-                                struct last_inhibition *last)
+static struct str describe_mute(struct reporter *reporter, struct alert_slot *slot)
 {
-    struct arena *arena = &reporter->scratch;
     const struct silence *silence = first_silence(reporter, slot);
     if (silence)
         return describe_silence(reporter, silence);
 
     fingerprint source;
-    arena_reset(arena);
-    if (!inhibitor_query(reporter->inhibitor, reporter->wall, slot, &source))
-        return describe_time_intervals(reporter, slot);
-
-    if (last->text.n == 0 || last->source != source) {
-        const struct alert_slot *by = alert_store_get(reporter->alerts, source);
-        ASSERT(by); /* The inhibitor holds a reference. */
-        last->source = source;
-        buf_reset(&last->text);
-        buf_c(&last->text, INHIBITION_CAUSE);
-        buf_str(&last->text, naming_alert_with_severity(arena, alert_labels(by->value, arena)));
-    }
-    return buf_view(&last->text);
+    arena_reset(&reporter->scratch);
+    if (inhibitor_query(reporter->inhibitor, reporter->wall, slot, &source))
+        return describe_inhibition(reporter, source);
+    return describe_time_intervals(reporter, slot);
 }
 
 void reporter_history_alert_ending(struct reporter *reporter, fingerprint fp)
@@ -282,8 +305,7 @@ void reporter_history_alert_ending(struct reporter *reporter, fingerprint fp)
 
 /* ---- Reviews ---- */
 
-static void review_alert(struct reporter *reporter, struct alert_slot *slot,
-                         struct last_inhibition *inhibition)
+static void review_alert(struct reporter *reporter, struct alert_slot *slot)
 {
     /* A costly match is left to the alert's flush, which then marks it again. */
     if (alert_slot_state(slot, reporter->wall) != ALERT_FIRING ||
@@ -293,7 +315,7 @@ static void review_alert(struct reporter *reporter, struct alert_slot *slot,
                        /*ids_max=*/0) == SILENCER_UNFINISHED)
         return;
 
-    const struct str cause = describe_mute(reporter, slot, inhibition);
+    const struct str cause = describe_mute(reporter, slot);
     if (cause.n ? history_is_muted_by(reporter->history, slot->fp, cause)
                 : history_last_of(reporter->history, slot->fp) != HISTORY_MUTED)
         return;
@@ -314,7 +336,6 @@ static void review_slice(struct reporter *reporter)
     struct muting_review *review = &reporter->muting;
     const size_t slots_count = review->words_count * WORD_BITS;
     const uint64_t steps_end = matching_steps(reporter) + SLICE_STEPS;
-    struct last_inhibition inhibition = { 0 };
     size_t passed = 0, reviewed = 0;
     while (passed < slots_count && reviewed < SLICE_ALERTS &&
            matching_steps(reporter) < steps_end) {
@@ -332,12 +353,13 @@ static void review_slice(struct reporter *reporter)
                                       ? alert_store_at(reporter->alerts, index)
                                       : NULL;
         if (slot) {
-            review_alert(reporter, slot, &inhibition);
+            review_alert(reporter, slot);
             reviewed++;
         }
     }
     review->has_marks = passed < slots_count;
-    buf_deinit(&inhibition.text);
+    if (!review->has_marks)
+        forget_causes(review);
 }
 
 /* Returns the next time at which a silence, an inhibiting alert or a time interval may change. */
@@ -376,6 +398,7 @@ void reporter_muting_step(struct reporter *reporter)
     review->next_silence_at =
         wire_time_to_ms(silence_store_next_transition(reporter->silences, reporter->wall)) + 1;
     review->has_new_silences = false;
+    review->changes_count = 0;
     const size_t sources_count = inhibitor_report_changes(
         reporter->inhibitor, reporter->wall, SLICE_ALERTS, on_source_changed, reporter);
     check_intervals(reporter);
@@ -391,12 +414,21 @@ void reporter_muting_step(struct reporter *reporter)
         review->paused_until = mono_add(reporter->now, PAUSE_MS);
 
     /* The sources that are yet to be reported would mark the same alerts again. */
-    if (review->has_marks && sources_count < SLICE_ALERTS)
-        review_slice(reporter);
+    if (!review->has_marks || sources_count == SLICE_ALERTS)
+        return;
+    if (review->changes_count >= BURST_CHANGES && review->postponements < POSTPONEMENTS_MAX) {
+        review->postponements++;
+        review->paused_until = mono_add(reporter->now, BURST_PAUSE_MS);
+        return;
+    }
+    review_slice(reporter);
+    if (!review->has_marks)
+        review->postponements = 0;
 }
 
 void reporter_muting_init(struct reporter *reporter)
 {
+    arena_init(&reporter->muting.cause_texts, ARENA_NO_LIMIT);
     silence_store_on_change(reporter->silences, on_silence_changed, reporter);
 }
 
@@ -404,4 +436,5 @@ void reporter_muting_deinit(struct reporter *reporter)
 {
     silence_store_on_change(reporter->silences, /*changed=*/NULL, /*arg=*/NULL);
     mem_free(reporter->muting.words);
+    forget_causes(&reporter->muting);
 }

@@ -118,6 +118,10 @@ struct muting_review {
     bool has_marks, marks_all;
     bool has_new_silences; /* next_silence_at may be outdated. */
     mono_ms paused_until;
+    size_t changes_count;   /* Those of inhibiting alerts in the current step. */
+    unsigned postponements; /* Of the next slice, because of such changes. */
+    struct map64 causes;    /* From an inhibiting alert to its text, while there are marks. */
+    struct arena cause_texts;
     wall_ms next_silence_at;
     int64_t minute;          /* When the time intervals were last checked, in Unix minutes. */
     uint64_t intervals_hash; /* Identifies those that contained it. */

@@ -207,6 +207,40 @@ static void inhibition_by_many_sources_lasts_until_the_last_ends(void **state)
     EXPECT_HISTORY_FROM("32s", { .at = "69s", .kind = HISTORY_UNMUTED, .alert = "a" });
 }
 
+/* Each batch of resolutions would otherwise name a source of the next one as the new cause. */
+static void sources_that_end_in_a_burst_cause_one_event_for_a_target(void **state)
+{
+    (void)state;
+    enum { BATCHES = 4, BATCH_SOURCES = 50 };
+    enable_history();
+    CONFIGURE(.group_wait = "10s", .group_interval = "5m",
+              .inhibit_rules = "[{source_matchers: [severity=critical], "
+                               "target_matchers: [severity=warning], equal: [team]}]");
+    FIRE("name=a,severity=warning,team=9");
+    for (int i = 0; i < BATCHES * BATCH_SOURCES; i++)
+        FIRE(FORMAT("name=c%d,severity=critical,team=%d", i, i % BATCH_SOURCES));
+
+    for (int batch = BATCHES; batch-- > 0;) { /* The history names the newest source. */
+        run_until(FORMAT("%dms", 60000 - 20 * batch));
+        for (int i = batch * BATCH_SOURCES; i < (batch + 1) * BATCH_SOURCES; i++)
+            RESOLVE(FORMAT("name=c%d,severity=critical,team=%d", i, i % BATCH_SOURCES));
+    }
+    run_until("61s");
+
+    const fingerprint target = fingerprint_of("name=a,severity=warning,team=9");
+    struct history_view *view = history_view(history);
+    history_view_select_alert(view, target);
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct history_event last, previous;
+    assert_true(history_view_next(view, &arena, &last));
+    assert_true(history_view_next(view, &arena, &previous));
+    assert_int_equal(last.kind, HISTORY_UNMUTED);
+    assert_true(last.at - previous.at > 40'000);
+    arena_deinit(&arena);
+    history_view_free(view);
+}
+
 static void alert_that_starts_silenced_is_unmuted_before_its_first_flush(void **state)
 {
     (void)state;
@@ -368,6 +402,7 @@ int main(void)
         TEST(silence_without_an_exact_matcher_is_recorded),
         TEST(inhibition_is_recorded_when_it_starts_and_ends),
         TEST(inhibition_by_many_sources_lasts_until_the_last_ends),
+        TEST(sources_that_end_in_a_burst_cause_one_event_for_a_target),
         TEST(alert_that_starts_silenced_is_unmuted_before_its_first_flush),
         TEST(reload_that_removes_an_inhibition_is_recorded),
         TEST(time_interval_on_one_of_two_routes_is_recorded_once),
