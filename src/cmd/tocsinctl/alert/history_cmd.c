@@ -82,10 +82,32 @@ static bool make_path(struct ctl *ctl, const struct history_flags *flags, struct
     return true;
 }
 
-/* Appends the latest --limit incidents to the array, with as many requests as necessary. Returns
- * the last response, which the caller releases, or NULL on failure. */
+/* The incidents, the latest first. Rows need far less memory, so only JSON output keeps values. */
+struct incidents {
+    json_t *values;
+    struct ctl_table rows;
+    size_t count;
+};
+
+static bool add_row(struct ctl *ctl, struct ctl_table *table, const json_t *incident);
+
+static bool add_incidents(struct ctl *ctl, struct incidents *incidents, json_t *values)
+{
+    incidents->count += json_array_size(values);
+    if (prints_json(ctl)) {
+        json_array_extend(incidents->values, values);
+        return true;
+    }
+    for (size_t i = 0; i < json_array_size(values); i++)
+        if (!add_row(ctl, &incidents->rows, json_array_get(values, i)))
+            return false;
+    return true;
+}
+
+/* Adds the latest --limit incidents, with as many requests as necessary. Returns the last response,
+ * which the caller releases, or NULL on failure. */
 static json_t *fetch_incidents(struct ctl *ctl, const struct history_flags *flags,
-                               json_t *incidents)
+                               struct incidents *incidents)
 {
     struct str base_path = STR_EMPTY, cursor = STR_EMPTY;
     if (!make_path(ctl, flags, &base_path))
@@ -103,9 +125,10 @@ static json_t *fetch_incidents(struct ctl *ctl, const struct history_flags *flag
             return NULL;
 
         json_t *page = ctl_json_parse(body, &ctl->err);
-        if (!page)
+        if (!page || !add_incidents(ctl, incidents, json_object_get(page, "incidents"))) {
+            json_decref(page);
             return NULL;
-        json_array_extend(incidents, json_object_get(page, "incidents"));
+        }
         cursor = js_copy(ctl->arena, page, "next");
         if (cursor.n == 0 || wanted <= PAGE_INCIDENTS_MAX)
             return page;
@@ -187,18 +210,23 @@ static bool add_row(struct ctl *ctl, struct ctl_table *table, const json_t *inci
     return true;
 }
 
-static bool print_table(struct ctl *ctl, const json_t *incidents)
+static const char *const titles[] = { "Alert", "Severity", "Start (UTC)", "End", "Outcome" };
+
+/* Adds the titles as the last row, and prints the rows in reverse. */
+static void print_table(struct ctl *ctl, struct ctl_table *table)
 {
-    static const char *const titles[] = { "Alert", "Severity", "Start (UTC)", "End", "Outcome" };
-    struct ctl_table table;
-    ctl_table_init(&table, ctl->arena, ARRAY_LEN(titles));
     for (size_t i = 0; i < ARRAY_LEN(titles); i++)
-        ctl_table_cell(&table, str_c(titles[i]));
-    for (size_t i = json_array_size(incidents); i-- > 0;)
-        if (!add_row(ctl, &table, json_array_get(incidents, i)))
-            return false;
-    ctl_table_print(ctl, &table);
-    return true;
+        ctl_table_cell(table, str_c(titles[i]));
+
+    struct str row[ARRAY_LEN(titles)];
+    struct str *last = table->cells + table->count - ARRAY_LEN(row);
+    for (struct str *first = table->cells; first < last;
+         first += ARRAY_LEN(row), last -= ARRAY_LEN(row)) {
+        memcpy(row, first, sizeof row);
+        memcpy(first, last, sizeof row);
+        memcpy(last, row, sizeof row);
+    }
+    ctl_table_print(ctl, table);
 }
 
 /* Prints a sentence below the table, or to stderr if the output is JSON. */
@@ -233,20 +261,21 @@ static int run_alert_history(struct ctl *ctl)
     if (flags->missed && flags->outcome.n)
         return ctl_failf(ctl, "--missed and --outcome cannot be combined");
 
-    json_t *incidents = json_array();
-    json_t *page = fetch_incidents(ctl, flags, incidents);
-    bool ok = page && (json_array_size(incidents) > 0 ||
-                       ctl_check_receiver(ctl, flags->receiver, CTL_RECEIVER_NAME));
+    struct incidents incidents = { .values = json_array() };
+    ctl_table_init(&incidents.rows, ctl->arena, ARRAY_LEN(titles));
+    json_t *page = fetch_incidents(ctl, flags, &incidents);
+    const bool ok = page && (incidents.count > 0 ||
+                             ctl_check_receiver(ctl, flags->receiver, CTL_RECEIVER_NAME));
     if (ok && prints_json(ctl)) {
-        buf_str(&ctl->out, js_format(ctl->arena, incidents));
+        buf_str(&ctl->out, js_format(ctl->arena, incidents.values));
         buf_byte(&ctl->out, '\n');
     } else if (ok) {
-        ok = print_table(ctl, incidents);
+        print_table(ctl, &incidents.rows);
     }
     if (ok)
-        print_notes(ctl, page, json_array_size(incidents));
+        print_notes(ctl, page, incidents.count);
     json_decref(page);
-    json_decref(incidents);
+    json_decref(incidents.values);
     return ok ? 0 : ctl_fail(ctl);
 }
 
