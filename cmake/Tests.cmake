@@ -212,6 +212,8 @@ if(BUILD_KIND STREQUAL "release")
   foreach(seed IN ITEMS 0x1fa2 0x20ba 0x219d 0x447a 0x4c95 0x6351)
     register_test(sim_path_sim.${seed} sim gate COMMAND sim_path_sim --events=4 --seed ${seed})
   endforeach()
+  # A replica resumes from a long suspension while a heartbeat is missing.
+  register_test(sim_replica_sim.0x476 sim gate COMMAND sim_replica_sim --seed 0x476)
   register_test(sim_tsdb_model.many_operations sim long COMMAND sim_tsdb_model --seeds 20 --ops 100000)
   register_test(sim_replica_sim.planted_faults sim long COMMAND python3 tests/planted_faults.py ${PROJECT_BINARY_DIR})
 endif()

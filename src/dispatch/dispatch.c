@@ -541,6 +541,7 @@ static void on_event(struct dispatch *dispatcher, const struct dispatch_event *e
     case DISPATCH_PAUSED:
         alert_store_resumed(dispatcher->alerts, wire_time_from_ms(event->paused_at),
                             dispatcher->wall);
+        notifier_resumed(dispatcher->notifier, dispatcher->wall);
         set_hold(dispatcher, event->hold);
         break;
     case DISPATCH_HOLD:

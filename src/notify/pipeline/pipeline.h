@@ -439,6 +439,9 @@ void notifier_expect_alert(struct notifier *notifier);
  * or 0 if none is behind by more than ALERT_CLOCK_TOLERANCE_MS. */
 int64_t notifier_clock_lag_ms(const struct notifier *notifier);
 
+/* Reports that a suspension has just ended, so the next statuses may be old. */
+void notifier_resumed(struct notifier *notifier, struct wire_time wall);
+
 /* Runs expired timers and queued work for about `budget` alerts, appending effects to out. */
 void notifier_step(struct notifier *notifier, mono_ms now, struct wire_time wall, size_t budget,
                    struct notify_out *out);

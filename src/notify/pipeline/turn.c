@@ -30,6 +30,9 @@ enum {
     /* The phases of two idle replicas can put two statuses of one between those of the other. */
     MISSED_WHILE_IDLE_MAX = 2,
 
+    /* The statuses that have waited during a suspension are read within this time after it. */
+    BACKLOG_MS = 1000,
+
     /* The items of a status that are set aside for integrations and for open attempts. Failures get
      * the rest. */
     LOAD_ITEMS_MAX = SENDER_ITEMS_MAX / 4,
@@ -194,8 +197,17 @@ void notifier_receive_status(struct notifier *notifier, struct wire_time wall, s
 
     peer->status = status;
     peer->status.name = STR_EMPTY; /* It points into the message. */
-    peer->clock_lag_ms = wire_time_to_ms(wall) - status.clock;
+
+    /* Taken for a slow clock, the age of a status would make an old heartbeat seem recent. */
+    const int64_t since_resumed_ms = wire_time_to_ms(wall) - notifier->order.resumed_at;
+    if (since_resumed_ms < 0 || since_resumed_ms >= BACKLOG_MS)
+        peer->clock_lag_ms = wire_time_to_ms(wall) - status.clock;
     summarize_peers(notifier);
+}
+
+void notifier_resumed(struct notifier *notifier, struct wire_time wall)
+{
+    notifier->order.resumed_at = wire_time_to_ms(wall);
 }
 
 /* ---- This replica's status ---- */
