@@ -87,6 +87,10 @@ struct replica_message;
  * thread. */
 void replica_message_free(struct replica_message *message);
 
+/* Returns true if the message needs no step of its own. The driver may then keep it until it has
+ * any other event, and must pass it on before that one. */
+bool replica_message_may_wait(const struct replica_message *message);
+
 /* Connects a gossip node to a replica. The callbacks run on the gossip thread. */
 struct replica_port {
     struct replica *replica; /* Must be set before the gossip node starts. */
@@ -102,6 +106,10 @@ struct replica_port {
     void (*started)(void *arg, const struct err *err);
     void (*left)(void *arg);
     void *arg;
+
+    /* Private. Both are indexed by a hash. */
+    uint64_t status_summaries[64]; /* Of each peer's last status. */
+    uint64_t log_hashes[512];      /* Of recent messages with log entries. */
 };
 
 /* Returns the callbacks for the replica's gossip node. The port must outlive that node. */

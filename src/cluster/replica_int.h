@@ -36,7 +36,7 @@ struct replica_message {
     struct str key, name;
     struct buf bytes;
     uint64_t tag;
-    bool up;
+    bool up, may_wait;
     struct peer_view view;
 
     /* A message that takes several slices waits in the replica's task queue. cursor is the offset

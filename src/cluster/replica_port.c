@@ -1,11 +1,12 @@
 /* The callbacks of the replica's gossip node. They run on the gossip thread, copy what the node
- * reports into messages, and post those to the alert side. They keep no state of their own.
+ * reports into messages, and post those to the alert side.
  *
  * Two checks happen here to protect the alert side: malformed records are rejected, and alert
  * messages are dropped when peers send them faster than they are merged. */
 #include "cluster/replica_int.h"
 
 #include "base/mem.h"
+#include "gossip/limits.h"
 
 static struct replica_message *message_new(enum replica_message_kind kind)
 {
@@ -25,10 +26,33 @@ void replica_message_free(struct replica_message *message)
     mem_free(message);
 }
 
+bool replica_message_may_wait(const struct replica_message *message)
+{
+    return message->may_wait;
+}
+
+/* Returns true for the frequent messages, which can only keep this replica from sending: a few log
+ * entries, and a status that has no news apart from open attempts. */
+static bool may_wait(struct replica_port *port, struct str key, struct str bytes)
+{
+    if (str_eq(key, STR("nfl")))
+        return bytes.n <= GOSSIP_OVERSIZE_BYTES;
+
+    struct sender_status status;
+    if (!str_eq(key, STR(SENDER_STATUS_GOSSIP_KEY)) || !sender_status_decode(bytes, &status))
+        return false;
+    uint64_t *last =
+        &port->status_summaries[str_hash(status.name, 0) % ARRAY_LEN(port->status_summaries)];
+    const uint64_t previous = *last;
+    *last = sender_status_summary(&status);
+    return *last == previous;
+}
+
 static void post_data(struct replica_port *port, enum replica_message_kind kind, struct str key,
                       struct str bytes)
 {
     struct replica_message *message = message_new(kind);
+    message->may_wait = may_wait(port, key, bytes);
     message->key = arena_str(&message->arena, key);
     buf_str(&message->bytes, bytes);
     port->post(port->arg, message);
@@ -47,16 +71,29 @@ static void post_alert_data(struct replica_port *port, struct str key, struct st
     post_data(port, MESSAGE_ALERT_DATA, key, bytes);
 }
 
+/* Gossip delivers a log entry several times, and merging it again would change nothing. */
+static bool is_repeated_log_entry(struct replica_port *port, struct str key, struct str bytes)
+{
+    if (!str_eq(key, STR("nfl")) || bytes.n > GOSSIP_OVERSIZE_BYTES)
+        return false;
+    const uint64_t hash = str_hash(bytes, 0);
+    uint64_t *recent = &port->log_hashes[hash % ARRAY_LEN(port->log_hashes)];
+    const bool is_repeated = *recent == hash;
+    *recent = hash;
+    return is_repeated;
+}
+
 static void on_deliver(void *arg, struct str key, struct str bytes, bool full)
 {
     struct replica_port *port = arg;
     struct replica *replica = port->replica;
-    (void)full;
     if (gossip_key_is_tocsin(key) && !replica->options.extensions) {
         counter_add_shared(&replica->sync_stats.rejected, 1);
         return;
     }
     if (port->intercept && port->intercept(port->arg, key, bytes))
+        return;
+    if (!full && is_repeated_log_entry(port, key, bytes))
         return;
 
     const struct replicated_state *state = alert_engine_replicated_state(replica->engine, key);

@@ -213,24 +213,40 @@ void loop_wake(struct loop_waker *waker)
 {
     struct loop *loop = waker->loop;
     atomic_fetch_add(&loop->waking_threads, 1);
-    if (!atomic_exchange(&waker->is_pending, true)) {
+    if (atomic_exchange(&waker->state, LOOP_WAKE_SENT) != LOOP_WAKE_SENT) {
         const int rc = eventfd_write(loop->wake_fd, 1);
         ASSERT(rc == 0);
     }
     atomic_fetch_sub(&loop->waking_threads, 1);
 }
 
+void loop_wake_later(struct loop_waker *waker)
+{
+    enum loop_wake_state expected = LOOP_WAKE_NONE;
+    (void)atomic_compare_exchange_strong(&waker->state, &expected, LOOP_WAKE_DEFERRED);
+}
+
+/* Runs the pending wakers whose state is at most `highest`. */
+static void run_wakers(struct loop *loop, enum loop_wake_state highest)
+{
+    for (struct loop_waker *waker = TAILQ_FIRST(&loop->wakers); waker; waker = loop->next_waker) {
+        loop->next_waker = TAILQ_NEXT(waker, entry);
+        const enum loop_wake_state state = atomic_load(&waker->state);
+        if (state == LOOP_WAKE_NONE || state > highest)
+            continue;
+
+        /* An exchange, unlike a store, also makes the work of a concurrent sender visible. */
+        (void)atomic_exchange(&waker->state, LOOP_WAKE_NONE);
+        loop_iteration_begin(loop);
+        waker->run(waker->arg);
+    }
+}
+
 static void on_wake(uv_poll_t *handle, [[maybe_unused]] int status, [[maybe_unused]] int events)
 {
     struct loop *loop = handle->data;
     (void)eventfd_read(loop->wake_fd, &(eventfd_t){ 0 });
-    for (struct loop_waker *waker = TAILQ_FIRST(&loop->wakers); waker; waker = loop->next_waker) {
-        loop->next_waker = TAILQ_NEXT(waker, entry);
-        if (atomic_exchange(&waker->is_pending, false)) {
-            loop_iteration_begin(loop);
-            waker->run(waker->arg);
-        }
-    }
+    run_wakers(loop, LOOP_WAKE_SENT);
 }
 
 static void on_own_wake(void *arg)
@@ -241,16 +257,11 @@ static void on_own_wake(void *arg)
         uv_stop(&loop->uv);
 }
 
-static void on_timer(uv_poll_t *handle, int status, int events)
+/* Only the wake-up is needed here, because the check phase fires the timers. The descriptor need
+ * not be read: the next deadline is a later one, and setting that resets it. */
+static void on_timer([[maybe_unused]] uv_poll_t *handle, [[maybe_unused]] int status,
+                     [[maybe_unused]] int events)
 {
-    /* Only the wake-up is needed here. The check phase fires the timers. */
-    struct loop *loop = handle->data;
-    uint64_t expirations;
-    (void)status;
-    (void)events;
-    ssize_t n = read(loop->timer_fd, &expirations, sizeof expirations);
-    ASSERT(n == sizeof expirations || errno == EAGAIN);
-    loop->timer_fd_deadline = MONO_NEVER;
 }
 
 static void arm_timer_fd(struct loop *loop, mono_ms deadline)
@@ -285,6 +296,7 @@ static void on_check(uv_check_t *handle)
 {
     struct loop *loop = handle->data;
     loop_iteration_begin(loop);
+    run_wakers(loop, LOOP_WAKE_DEFERRED);
     run_deferred(loop);
     run_timers(loop);
 }

@@ -103,7 +103,7 @@ struct loop_waker {
     void (*run)(void *arg);
     void *arg;
     struct loop *loop;
-    atomic_bool is_pending;
+    _Atomic enum loop_wake_state { LOOP_WAKE_NONE, LOOP_WAKE_DEFERRED, LOOP_WAKE_SENT } state;
     TAILQ_ENTRY(loop_waker) entry;
 };
 void loop_waker_add(struct loop *loop, struct loop_waker *waker);
@@ -111,6 +111,10 @@ void loop_waker_remove(struct loop_waker *waker);
 
 /* May be called on any thread. The waker may be freed as soon as it has begun to run. */
 void loop_wake(struct loop_waker *waker);
+
+/* Like loop_wake(), but the waker runs only once the loop is awake for another reason. That is
+ * before any timer, and before the wakers that were added after it. */
+void loop_wake_later(struct loop_waker *waker);
 
 /* Events for polling a file descriptor. The caller owns the descriptor and must free the poll
  * before closing it. */

@@ -5,9 +5,9 @@
  * - `count` is the number of accepted but undelivered messages. It is incremented before the push
  *   and decremented before delivery, so it never underflows. A post is accepted if the previous
  *   count is below the capacity.
- * - A sender that pushes onto an empty stack wakes the loop. The reader continues until the stack
- *   is empty, or wakes itself when its time slice ends. Every queued message therefore has a
- *   wake-up pending.
+ * - A sender wakes the loop after its push. The reader continues until the stack is empty, or wakes
+ *   itself when its time slice ends. Every queued message therefore has a wake-up pending, if only
+ *   a deferred one.
  * - Senders read `closed` after incrementing the count, and mailbox_close() drains until the count
  *   is zero. An accepted message is therefore never lost. */
 #include "io/os/mailbox.h"
@@ -33,6 +33,7 @@ struct mailbox {
     bool is_delivering, is_freed; /* A message may free its mailbox. */
     _Atomic(struct mailbox_message *) stack;
     atomic_size_t count;
+    atomic_uint posting_threads; /* Those that may still wake the loop for a delivered message. */
     atomic_bool closed;
     size_t capacity;
     struct mailbox_message *list; /* Messages detached from the stack, oldest first. */
@@ -121,29 +122,38 @@ static bool reject_post(struct mailbox *mailbox, size_t n)
     return false;
 }
 
-static bool post(struct mailbox *mailbox, const struct mailbox_batch *batch, size_t capacity)
+static bool post(struct mailbox *mailbox, const struct mailbox_batch *batch, size_t capacity,
+                 void (*wake)(struct loop_waker *waker))
 {
     size_t before = atomic_fetch_add_explicit(&mailbox->count, batch->n, memory_order_seq_cst);
     if (before >= capacity || atomic_load_explicit(&mailbox->closed, memory_order_seq_cst))
         return reject_post(mailbox, batch->n);
+    atomic_fetch_add(&mailbox->posting_threads, 1);
     struct mailbox_message *head = atomic_load_explicit(&mailbox->stack, memory_order_relaxed);
     do {
         batch->oldest->next = head;
     } while (!atomic_compare_exchange_weak_explicit(&mailbox->stack, &head, batch->newest,
                                                     memory_order_release, memory_order_relaxed));
-    if (!head)
-        loop_wake(&mailbox->waker);
+    wake(&mailbox->waker);
+    atomic_fetch_sub(&mailbox->posting_threads, 1);
     return true;
 }
 
 bool mailbox_post(struct mailbox *mailbox, struct mailbox_message *message)
 {
-    return post(mailbox, &(struct mailbox_batch){ message, message, 1 }, mailbox->capacity);
+    return post(mailbox, &(struct mailbox_batch){ message, message, 1 }, mailbox->capacity,
+                loop_wake);
 }
 
 bool mailbox_post_response(struct mailbox *mailbox, struct mailbox_message *message)
 {
-    return post(mailbox, &(struct mailbox_batch){ message, message, 1 }, SIZE_MAX);
+    return post(mailbox, &(struct mailbox_batch){ message, message, 1 }, SIZE_MAX, loop_wake);
+}
+
+bool mailbox_post_quietly(struct mailbox *mailbox, struct mailbox_message *message)
+{
+    return post(mailbox, &(struct mailbox_batch){ message, message, 1 }, SIZE_MAX,
+                mailbox_count(mailbox) < MAILBOX_QUIET_MAX ? loop_wake_later : loop_wake);
 }
 
 void mailbox_batch_add(struct mailbox_batch *batch, struct mailbox_message *message)
@@ -157,7 +167,7 @@ void mailbox_batch_add(struct mailbox_batch *batch, struct mailbox_message *mess
 
 bool mailbox_post_batch(struct mailbox *mailbox, struct mailbox_batch *batch)
 {
-    if (batch->n > 0 && !post(mailbox, batch, SIZE_MAX))
+    if (batch->n > 0 && !post(mailbox, batch, SIZE_MAX, loop_wake))
         return false;
     *batch = (struct mailbox_batch){ 0 };
     return true;
@@ -186,6 +196,8 @@ void mailbox_free(struct mailbox *mailbox)
         return;
     mailbox_close(mailbox);
     ASSERT(mailbox->list == NULL);
+    while (atomic_load(&mailbox->posting_threads) > 0)
+        sched_yield();
     loop_waker_remove(&mailbox->waker);
     mailbox->is_freed = true;
     if (!mailbox->is_delivering)

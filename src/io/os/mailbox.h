@@ -50,6 +50,11 @@ MUST_CHECK bool mailbox_post(struct mailbox *mailbox, struct mailbox_message *me
  * responses. Returns false only if the mailbox is closed. */
 MUST_CHECK bool mailbox_post_response(struct mailbox *mailbox, struct mailbox_message *message);
 
+/* Like mailbox_post_response(), but uses loop_wake_later() while fewer than MAILBOX_QUIET_MAX
+ * messages wait. */
+constexpr size_t MAILBOX_QUIET_MAX = 128;
+MUST_CHECK bool mailbox_post_quietly(struct mailbox *mailbox, struct mailbox_message *message);
+
 /* Queues a batch of responses and empties it. Returns false only if the mailbox is closed; the
  * caller then still owns the messages, linked newest first. */
 MUST_CHECK bool mailbox_post_batch(struct mailbox *mailbox, struct mailbox_batch *batch);

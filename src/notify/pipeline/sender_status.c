@@ -16,9 +16,14 @@ uint64_t sender_key(struct str nflog_key)
     return hash;
 }
 
+static uint8_t flags_of(const struct sender_status *status)
+{
+    return (status->ready ? FLAG_READY : 0) | (status->is_idle ? FLAG_IDLE : 0);
+}
+
 void sender_status_encode(struct buf *out, const struct sender_status *status)
 {
-    buf_byte(out, (char)((status->ready ? FLAG_READY : 0) | (status->is_idle ? FLAG_IDLE : 0)));
+    buf_byte(out, (char)flags_of(status));
     buf_le64(out, (uint64_t)status->clock);
     uvarint_write(out, status->name.n);
     buf_str(out, status->name);
@@ -54,6 +59,16 @@ bool sender_status_decode(struct str bytes, struct sender_status *status)
     }
     qsort(status->items, status->items_count, sizeof *status->items, compare_items);
     return true;
+}
+
+uint64_t sender_status_summary(const struct sender_status *status)
+{
+    uint64_t hash = str_hash(status->name, flags_of(status));
+    for (const struct sender_item *item = status->items; item < status->items + status->items_count;
+         item++)
+        if (item->state != SENDER_SENDING)
+            hash = str_hash(str_of((const char *)&item->key, sizeof item->key), hash + item->state);
+    return hash;
 }
 
 const struct sender_item *sender_status_find(const struct sender_status *status, uint64_t key)

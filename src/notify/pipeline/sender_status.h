@@ -61,6 +61,10 @@ void sender_status_encode(struct buf *out, const struct sender_status *status);
  * message is malformed or has more than SENDER_ITEMS_MAX items. */
 MUST_CHECK bool sender_status_decode(struct str bytes, struct sender_status *status);
 
+/* Returns a hash of all that can make a peer act at once, which excludes the clock and the items
+ * in SENDER_SENDING. */
+uint64_t sender_status_summary(const struct sender_status *status);
+
 /* Returns the item with this key in a decoded status, or NULL. */
 const struct sender_item *sender_status_find(const struct sender_status *status, uint64_t key);
 

@@ -414,7 +414,10 @@ static struct alert_message *message_new(enum message_kind kind)
  * the inbox is closed, it frees the message and returns false. */
 static bool post(struct alert_thread *thread, struct alert_message *message)
 {
-    bool posted = mailbox_post_response(thread->inbox, &message->envelope);
+    const bool may_wait =
+        message->event.message && replica_message_may_wait(message->event.message);
+    bool posted = may_wait ? mailbox_post_quietly(thread->inbox, &message->envelope)
+                           : mailbox_post_response(thread->inbox, &message->envelope);
     if (!posted)
         message_free(message);
     return posted;

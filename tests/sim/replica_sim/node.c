@@ -150,6 +150,10 @@ static void run_step(struct node *node, const struct replica_event *event)
 void node_step(struct node *node, const struct replica_event *event)
 {
     const enum replica_phase before = replica_phase(node->replica);
+    for (size_t i = 0; i < node->kept_count; i++)
+        run_step(node,
+                 &(struct replica_event){ .kind = REPLICA_MESSAGE, .message = node->kept[i] });
+    node->kept_count = 0;
     run_step(node, event);
     run_step(node, &(struct replica_event){ .kind = REPLICA_FLUSH });
     driver_collect_outcomes(node);
@@ -175,8 +179,11 @@ void node_step_gossip(struct node *node, const struct gossip_event *event)
 static void on_message(struct sim *sim, struct event *event)
 {
     (void)sim;
-    node_step(event->node,
-              &(struct replica_event){ .kind = REPLICA_MESSAGE, .message = event->data });
+    struct node *node = event->node;
+    if (replica_message_may_wait(event->data) && node->kept_count < ARRAY_LEN(node->kept))
+        node->kept[node->kept_count++] = event->data;
+    else
+        node_step(node, &(struct replica_event){ .kind = REPLICA_MESSAGE, .message = event->data });
 }
 
 static void discard_message(struct event *event)
@@ -455,6 +462,8 @@ void node_kill(struct node *node)
     close_gossip(node);
     timer_disarm(&sim->events, &node->replica_timer.entry);
     sim_run_suspended_input(sim, node);
+    while (node->kept_count > 0)
+        replica_message_free(node->kept[--node->kept_count]);
 
     /* The remaining calls must only free memory. UINT64_MAX makes every disk operation fail. */
     memfs_set_faults(node->disk, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });

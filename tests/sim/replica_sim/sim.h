@@ -259,6 +259,8 @@ struct node {
     bool suspended;
     int64_t suspended_ms;
     struct event *suspended_input, **suspended_input_end;
+    struct replica_message *kept[128]; /* They wait for the replica's next event. */
+    size_t kept_count;
 
     void *alert_history; /* The result of history_new(), which survives every fault. */
     struct replica *replica;

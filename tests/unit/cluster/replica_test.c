@@ -1080,6 +1080,55 @@ static void skew_of_5s_in_two_consecutive_intervals_is_logged_once(void **state)
     EXPECT_EFFECTS("at 90000 ms: log INFO: The clocks of the replicas agree again seconds=4.999\n");
 }
 
+/* ---- Messages that need no step of their own ---- */
+
+static bool status_may_wait(struct sender_status status)
+{
+    struct buf bytes = { 0 };
+    sender_status_encode(&bytes, &status);
+    queue_message(SENDER_STATUS_GOSSIP_KEY, buf_view(&bytes));
+    buf_deinit(&bytes);
+    const bool may_wait = replica_message_may_wait(local.inbox[local.inbox_count - 1]);
+    process_inbox();
+    return may_wait;
+}
+
+static void status_is_urgent_only_if_it_can_make_the_replica_act(void **state)
+{
+    (void)state;
+    start_replica();
+    struct sender_status status = { .name = STR("peer"), .ready = true, .is_idle = true };
+    assert_false(status_may_wait(status));
+    status.clock += 1000;
+    assert_true(status_may_wait(status));
+
+    status.is_idle = false;
+    assert_false(status_may_wait(status));
+    status.items[status.items_count++] = (struct sender_item){ 7, SENDER_SENDING };
+    assert_true(status_may_wait(status));
+
+    status.items[0].state = SENDER_FAILED;
+    assert_false(status_may_wait(status));
+    assert_true(status_may_wait(status));
+    status.ready = false;
+    assert_false(status_may_wait(status));
+}
+
+static void log_entry_may_wait_and_its_repetition_is_dropped(void **state)
+{
+    (void)state;
+    start_replica();
+    const struct str entry = encode_nflog_entries(1);
+
+    queue_message(NFLOG_KEY, entry);
+    queue_message(NFLOG_KEY, entry);
+
+    assert_int_equal(local.inbox_count, 1);
+    assert_true(replica_message_may_wait(local.inbox[0]));
+    process_inbox();
+    assert_int_equal(nflog_entries_count(), 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1136,6 +1185,8 @@ int main(void)
         REPLICA_TEST(quiesced_replica_broadcasts_one_last_status),
         REPLICA_TEST(peer_status_is_listed_and_sets_the_skew_gauge),
         REPLICA_TEST(skew_of_5s_in_two_consecutive_intervals_is_logged_once),
+        REPLICA_TEST(status_is_urgent_only_if_it_can_make_the_replica_act),
+        REPLICA_TEST(log_entry_may_wait_and_its_repetition_is_dropped),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -243,6 +243,43 @@ static void message_may_free_its_queue_and_the_next_one(void **state)
     loop_free(loop);
 }
 
+static void quiet_messages_wait_for_the_next_timer_and_precede_it(void **state)
+{
+    (void)state;
+    struct slow slow = { .loop = loop_new("reader") };
+    struct mailbox *mailbox = mailbox_new(slow.loop, "test", /*capacity=*/1, deliver_slowly, &slow);
+    slow.timer = (struct loop_timer){ .fire = record_progress, .arg = &slow };
+    assert_true(mailbox_post_quietly(mailbox, &new_message(0)->envelope));
+    loop_timer_in(slow.loop, &slow.timer, 20);
+
+    loop_run_once(slow.loop, /*timeout_ms=*/-1); /* The message must not end this wait. */
+
+    assert_int_equal(slow.delivered_at_timer, 1);
+    mailbox_free(mailbox);
+    loop_free(slow.loop);
+}
+
+/* No timer is armed, so each wait ends only if the last message wakes the loop. */
+static void ordinary_message_or_backlog_delivers_the_quiet_ones_in_order(void **state)
+{
+    (void)state;
+    struct reader reader;
+    init(&reader, /*capacity=*/8);
+    assert_true(mailbox_post_quietly(reader.mailbox, &new_message(0)->envelope));
+    assert_true(mailbox_post(reader.mailbox, &new_message(1)->envelope));
+    reader.stop_at = 2;
+    loop_run(reader.loop);
+
+    for (unsigned i = 0; i <= MAILBOX_QUIET_MAX; i++)
+        assert_true(mailbox_post_quietly(reader.mailbox, &new_message(2 + i)->envelope));
+    reader.stop_at += MAILBOX_QUIET_MAX + 1;
+    loop_run(reader.loop);
+
+    assert_int_equal(reader.delivered, reader.stop_at);
+    assert_true(reader.in_order);
+    deinit(&reader);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -252,6 +289,8 @@ int main(void)
         cmocka_unit_test(closed_thread_queue_drains_and_rejects_new_messages),
         cmocka_unit_test(timers_fire_while_a_long_thread_queue_is_drained),
         cmocka_unit_test(message_may_free_its_queue_and_the_next_one),
+        cmocka_unit_test(quiet_messages_wait_for_the_next_timer_and_precede_it),
+        cmocka_unit_test(ordinary_message_or_backlog_delivers_the_quiet_ones_in_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
