@@ -36,8 +36,10 @@
 /* The oldest time at which an empty head may begin. Its difference from the present does not
  * overflow. */
 #define TIME_OLDEST (INT64_MIN / 2)
-/* Larger buffers are freed before an appender is reused. */
-#define KEEP_BYTES (1u << 20)
+/* Larger buffers are freed before an appender is reused, unless its last batch has needed them. A
+ * backfill would otherwise fault them in again for each request. */
+#define KEEP_BYTES        (1u << 20)
+#define KEEP_NEEDED_BYTES (8u << 20)
 /* A burst of concurrent scrapes leaves many spare appenders. Only this many keep their buffers. */
 #define SPARES_WITH_BUFFERS 4
 
@@ -1084,6 +1086,8 @@ static void appender_end(struct head_appender *appender)
     struct head *head = appender->head;
     isolation_appender_close(&head->isolation, &appender->user);
 
+    const size_t needed_bytes =
+        min_size(3 * appender->pending_count * sizeof *appender->pending, KEEP_NEEDED_BYTES);
     appender->pending_count = 0;
     appender->floats_count = 0;
     appender->new_count = 0;
@@ -1096,7 +1100,7 @@ static void appender_end(struct head_appender *appender)
     int_map64_reset(&appender->kinds);
     arena_reset(&appender->memory);
 
-    const size_t keep_bytes = has_enough_spares(head) ? 0 : KEEP_BYTES;
+    const size_t keep_bytes = has_enough_spares(head) ? 0 : max_size(needed_bytes, KEEP_BYTES);
     if (appender->packed_bytes.capacity > keep_bytes)
         buf_deinit(&appender->packed_bytes);
     if (appender->scratch.capacity > keep_bytes)
