@@ -378,21 +378,19 @@ struct page_end {
     uint64_t next_position; /* That of the page's next part, or 0 after the last one. */
 };
 
-/* Earlier versions end a page after its events, and their clock is taken to be right. */
-static struct page_end read_page_end(struct str rest, wall_ms now)
+static bool read_page_end(struct str rest, struct page_end *end)
 {
     struct str event;
     do {
         if (!uvarint_take_str(&rest, &event))
-            return (struct page_end){ .clock = now };
+            return false;
     } while (event.n);
 
-    struct page_end end;
-    if (!varint_take(&rest, &end.clock))
-        end.clock = now;
-    if (!uvarint_take(&rest, &end.next_position))
-        end.next_position = 0;
-    return end;
+    if (!varint_take(&rest, &end->clock))
+        return false;
+    if (!uvarint_take(&rest, &end->next_position))
+        end->next_position = 0;
+    return true;
 }
 
 bool history_catch_up_receive(struct history_catch_up *catch_up, wall_ms now, struct str page)
@@ -405,8 +403,11 @@ bool history_catch_up_receive(struct history_catch_up *catch_up, wall_ms now, st
     if (!peer || number != exchange_number(peer) || since != peer->since || until <= since)
         return false;
 
+    struct page_end end;
+    if (!read_page_end(page, &end))
+        return false;
+
     /* A delay only lengthens the period in which the page can have been written. */
-    const struct page_end end = read_page_end(page, now);
     if (end.clock < peer->requested_at - CLOCK_SKEW_MAX_MS || end.clock > now + CLOCK_SKEW_MAX_MS) {
         map64_remove(&catch_up->sharing, str_hash(buf_view(&peer->name), 0));
         finish_peer(catch_up, now, peer);

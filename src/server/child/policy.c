@@ -94,11 +94,7 @@ enum startup_wait policy_startup_wait(const struct startup_state *state)
 {
     const bool may_get_answer =
         state->waited_ms < (state->has_peers ? PEER_ANSWER_MS : STARTUP_WAIT_MS);
-
-    /* An older peer reports only whether it is valid, and may lack the same files. */
-    const bool is_invalid = !state->metrics_ready || state->invalid_files > 0;
-    const bool stops_for_fault =
-        may_get_answer || state->shard_has_fewer_faults || (is_invalid && state->shard_is_valid);
+    const bool stops_for_fault = may_get_answer || state->shard_has_fewer_faults;
 
     if (!state->metrics_ready && state->metrics_failed)
         return stops_for_fault ? STARTUP_METRICS_FAILED : STARTUP_COMPLETE;

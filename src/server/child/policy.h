@@ -83,9 +83,8 @@ struct startup_state {
     size_t invalid_files, missing_files;
 
     /* What the peers have answered within PEER_ANSWER_MS. */
-    bool peer_ready;     /* Another replica is ready. */
-    bool shard_ready;    /* One of the same shard is. */
-    bool shard_is_valid; /* Such a replica also runs its metrics process without invalid files. */
+    bool peer_ready;             /* Another replica is ready. */
+    bool shard_ready;            /* One of the same shard is. */
     bool shard_has_fewer_faults; /* Such a replica has reported a lower policy_startup_faults(). */
 };
 

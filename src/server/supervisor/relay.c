@@ -24,7 +24,7 @@
 
 #define READY_QUESTION "?"
 #define READY_ANSWER   "!"
-#define READY_INVALID  "-"
+#define READY_END      "-"
 #define READY_FAULTS   "="
 
 #define PROMETHEUS_PORT 9090
@@ -203,22 +203,18 @@ static void record_answer(struct supervisor *supervisor, struct str answer, stru
 
     const struct str detail = str_from(answer, prefix.n);
     uint64_t faults;
-    if (detail.n == 0)
-        supervisor->startup.shard_valid_until = until;
-    if (detail.n == 0 || str_eq(detail, STR(READY_INVALID)))
+    if (detail.n == 0 || str_eq(detail, STR(READY_END)))
         supervisor->startup.shard_ready_until = until;
     if (str_starts(detail, STR(READY_FAULTS)) &&
         num_parse_u64(str_from(detail, 1), /*base=*/10, &faults) && faults < STARTUP_FAULTS_MAX)
         supervisor->startup.shard_faults_until[faults] = until;
 }
 
-/* The number of faults has a message of its own, because older peers compare whole messages. */
 static void send_answers(struct supervisor *supervisor, const char *prefix)
 {
     const struct startup_state state = supervisor_child_state(supervisor);
-    const bool is_valid = state.metrics_ready && state.invalid_files == 0;
     char answer[48];
-    snprintf(answer, sizeof answer, "%s%s", prefix, is_valid ? "" : READY_INVALID);
+    snprintf(answer, sizeof answer, "%s" READY_END, prefix);
     broadcast_readiness(supervisor, answer);
     if (state.metrics_ready) {
         snprintf(answer, sizeof answer, "%s" READY_FAULTS "%zu", prefix,

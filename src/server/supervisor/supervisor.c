@@ -158,7 +158,6 @@ static void check_startup(struct supervisor *supervisor)
     state.has_peers = gossip_options_have_peers(supervisor->options.process->options);
     state.peer_ready = mono_before(now, supervisor->startup.peer_ready_until);
     state.shard_ready = mono_before(now, supervisor->startup.shard_ready_until);
-    state.shard_is_valid = mono_before(now, supervisor->startup.shard_valid_until);
     for (size_t fewer = 0; fewer < faults; fewer++)
         state.shard_has_fewer_faults |=
             mono_before(now, supervisor->startup.shard_faults_until[fewer]);

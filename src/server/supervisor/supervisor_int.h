@@ -75,7 +75,7 @@ struct supervisor {
         mono_ms serving_since;
 
         /* The peers' answers count until these times; see struct startup_state. */
-        mono_ms peer_ready_until, shard_ready_until, shard_valid_until;
+        mono_ms peer_ready_until, shard_ready_until;
         mono_ms shard_faults_until[STARTUP_FAULTS_MAX]; /* By the number that was reported. */
 
         size_t faults;       /* The result of policy_startup_faults() at the last check. */

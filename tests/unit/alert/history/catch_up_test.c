@@ -382,13 +382,13 @@ static void later_record_is_accepted_only_for_an_earlier_incident(void **state)
 
 /* A peer offers a firing and a notification from the downtime, and then broadcasts a record. With a
  * wrong clock, its times do not match those of the other replicas, so only the notification is
- * stored. A slow exchange is not a wrong clock, and neither is a page of an earlier version. */
+ * stored. A slow exchange is not a wrong clock. A page that lacks its end is rejected. */
 static void peer_with_a_wrong_clock_supplies_no_events(void **state)
 {
     (void)state;
     static const struct {
         int written_after_ms, received_after_ms; /* By the peer's clock, and by the local one. */
-        bool is_earlier_version, is_accepted;
+        bool is_accepted;
     } cases[] = {
         { .written_after_ms = 10 * MINUTE_MS },
         { .written_after_ms = -MINUTE_MS },
@@ -398,12 +398,10 @@ static void peer_with_a_wrong_clock_supplies_no_events(void **state)
         { .written_after_ms = 5 * MINUTE_MS,
           .received_after_ms = 5 * MINUTE_MS,
           .is_accepted = true },
-        { .is_earlier_version = true, .is_accepted = true },
     };
 
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        const wall_ms written_at =
-            cases[i].is_earlier_version ? 0 : NOW + cases[i].written_after_ms;
+        const wall_ms written_at = NOW + cases[i].written_after_ms;
         const wall_ms received_at = NOW + cases[i].received_after_ms;
         struct history *local = history_new(HISTORY_BYTES_MAX);
         struct history *peer = history_new(HISTORY_BYTES_MAX);
@@ -414,9 +412,8 @@ static void peer_with_a_wrong_clock_supplies_no_events(void **state)
         history_catch_up_add_peer(catch_up, NOW, STR("peer"), /*shares_alerts=*/true);
         history_catch_up_request(catch_up, NOW, STR("self"), &request);
         history_catch_up_respond(peer, written_at, STR("peer"), buf_view(&request), &page);
-        if (cases[i].is_earlier_version)
-            buf_truncate(&page, page.n - 2); /* The empty event and the time 0 have a byte each. */
         history_catch_up_request(catch_up, received_at, STR("self"), &repeated);
+        assert_false(history_catch_up_receive(catch_up, received_at, str_of(page.p, page.n - 1)));
         assert_true(history_catch_up_receive(catch_up, received_at, buf_view(&page)));
 
         expect_in_order(local, /*firings=*/cases[i].is_accepted,

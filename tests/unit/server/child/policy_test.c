@@ -50,9 +50,7 @@ static void supervisor_measures_memory_more_often_near_the_limit(void **state)
 #define NO_ANSWER    .has_peers = true
 #define OTHER_SHARD  NO_ANSWER, .peer_ready = true
 #define BROKEN_PEER  OTHER_SHARD, .shard_ready = true
-#define VALID_PEER   BROKEN_PEER, .shard_is_valid = true
-#define BETTER_PEER  BROKEN_PEER, .shard_has_fewer_faults = true
-#define HEALTHY_PEER VALID_PEER, .shard_has_fewer_faults = true
+#define HEALTHY_PEER BROKEN_PEER, .shard_has_fewer_faults = true
 
 /* A rollout must not replace a peer that has what this replica lacks, but a shard must get a ready
  * replica. Each state begins with the milliseconds since the start. */
@@ -86,15 +84,9 @@ static void startup_waits_only_while_a_peer_may_have_more(void **state)
         { { DAY, SKIPPED, HEALTHY_PEER }, STARTUP_RULE_FILE_SKIPPED },
         { { DAY, SKIPPED, .is_copying = true, BROKEN_PEER }, STARTUP_COPYING },
 
-        { { DAY, FAILED, BETTER_PEER }, STARTUP_METRICS_FAILED },
-        { { DAY, SKIPPED, BETTER_PEER }, STARTUP_RULE_FILE_SKIPPED },
         { { DAY, MISSING, HEALTHY_PEER }, STARTUP_RULE_FILE_SKIPPED },
         { { 29999, MISSING, NO_ANSWER }, STARTUP_RULE_FILE_SKIPPED },
-
-        /* The peer lacks the same file, or is too old to count its faults. */
-        { { 30000, MISSING, VALID_PEER }, STARTUP_COMPLETE },
-        { { DAY, SKIPPED, VALID_PEER }, STARTUP_RULE_FILE_SKIPPED },
-        { { DAY, FAILED, VALID_PEER }, STARTUP_METRICS_FAILED },
+        { { 30000, MISSING, BROKEN_PEER }, STARTUP_COMPLETE },
 
         { { 4999, COPYING }, STARTUP_COPYING },
         { { 5000, COPYING }, STARTUP_COMPLETE },
