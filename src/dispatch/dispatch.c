@@ -846,6 +846,11 @@ mono_ms dispatch_deadline(const struct dispatch *dispatcher)
         mono_min(timer_next(&dispatcher->timers), timer_next(&dispatcher->departures.timers)));
 }
 
+int64_t dispatch_clock_lead_ms(const struct dispatch *dispatcher)
+{
+    return notifier_clock_lead_ms(dispatcher->notifier);
+}
+
 int64_t dispatch_clock_lag_ms(const struct dispatch *dispatcher)
 {
     return notifier_clock_lag_ms(dispatcher->notifier);

@@ -179,8 +179,9 @@ void dispatch_check(const struct dispatch *dispatcher);
  * peers should have been merged by then. */
 mono_ms dispatch_next_dedup_time(const struct dispatch *dispatcher);
 
-/* See notifier_clock_lag_ms(). */
+/* See notifier_clock_lag_ms() and notifier_clock_lead_ms(). */
 int64_t dispatch_clock_lag_ms(const struct dispatch *dispatcher);
+int64_t dispatch_clock_lead_ms(const struct dispatch *dispatcher);
 
 /* Returns true while the dispatcher is running and all stored alerts are routed. GET /alerts/groups
  * waits until this is first true. */

@@ -14,6 +14,8 @@
 #include "base/minmax.h"
 #include "base/utf8.h"
 
+#include <stdlib.h>
+
 /* The time for a peer's log entry to arrive. A shorter suspension loses none. */
 static const int64_t PROPAGATION_MS = 5000;
 
@@ -452,10 +454,22 @@ static enum outcome_reason reason_of_entry(const struct nflog_entry *logged)
     return REASON_NOTIFIED;
 }
 
+/* Returns the earliest time at which a log entry of the time `at` can have been written. One that
+ * did not arrive at its own time may be from the peer whose clock is furthest ahead. */
+static wall_ms earliest_time(const struct reporter *reporter, const struct nflog_entry *logged,
+                             wall_ms at)
+{
+    const wall_ms written_at = wire_time_to_ms(logged->timestamp);
+    if (logged->received_at == INT64_MAX ||
+        llabs(logged->received_at - written_at) <= ALERT_CLOCK_TOLERANCE_MS)
+        return at;
+    return min_i64(at, written_at - dispatch_clock_lead_ms(reporter->dispatcher));
+}
+
 /* Applies a log entry of the time `at`, of whose firing alerts the first sent_count were sent. That
  * is SIZE_MAX if it has to be derived from max_alerts. */
 static void apply_log_entry(struct reporter *reporter, const struct nflog_entry *logged,
-                            size_t sent_count, wall_ms at)
+                            size_t sent_count, wall_ms at, wall_ms earliest)
 {
     struct destination *to =
         reporter_destination_find(&reporter->destinations, logged->group_key, &logged->receiver);
@@ -478,6 +492,8 @@ static void apply_log_entry(struct reporter *reporter, const struct nflog_entry 
         if (i >= sent_count)
             reason = i < unsent_from ? REASON_MAYBE_TRUNCATED : REASON_TRUNCATED;
         struct incident_record *record = record_at(reporter, firing.v[i], at);
+        if (record && record->began_at > earliest)
+            record = nullptr; /* The entry may be about an earlier incident. */
         if (record)
             add_evidence(reporter, record, to, reason, at, /*error=*/STR_EMPTY);
 
@@ -511,12 +527,14 @@ static void apply_stored_entry(void *arg, struct str key)
      * an entry from the disk whose time is in the future. */
     const wall_ms at = nflog_entry_local_time(&logged, /*clock_lag_ms=*/0);
     if (logged.received_at != INT64_MAX || at <= wire_time_to_ms(reporter->wall))
-        apply_log_entry(reporter, &logged, /*sent_count=*/SIZE_MAX, at);
+        apply_log_entry(reporter, &logged, /*sent_count=*/SIZE_MAX, at,
+                        earliest_time(reporter, &logged, at));
 }
 
 static void on_sent(void *arg, const struct nflog_entry *logged, size_t sent_count)
 {
-    apply_log_entry(arg, logged, sent_count, wire_time_to_ms(logged->timestamp));
+    const wall_ms at = wire_time_to_ms(logged->timestamp);
+    apply_log_entry(arg, logged, sent_count, at, /*earliest=*/at);
 }
 
 static void on_failed(void *arg, const struct notify_failed_attempt *attempt)

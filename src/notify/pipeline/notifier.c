@@ -723,6 +723,11 @@ void notifier_set_peers(struct notifier *notifier, mono_ms now,
     notify_wake_all(notifier);
 }
 
+int64_t notifier_clock_lead_ms(const struct notifier *notifier)
+{
+    return notifier->order.clock_lead_ms;
+}
+
 int64_t notifier_clock_lag_ms(const struct notifier *notifier)
 {
     return notifier->order.clock_lag_ms;

@@ -62,7 +62,8 @@ struct sender_order {
     size_t position;      /* The index of this replica among all members. */
     uint32_t generation;  /* Changes when a peer gets another index. */
     int64_t clock_lag_ms; /* See notifier_clock_lag_ms(). */
-    wall_ms resumed_at;   /* The end of the last suspension. */
+    int64_t clock_lead_ms;
+    wall_ms resumed_at; /* The end of the last suspension. */
 
     bool ready;
     mono_ms regular_at, extra_at; /* The next status of either kind. */

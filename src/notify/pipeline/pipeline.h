@@ -439,6 +439,9 @@ void notifier_expect_alert(struct notifier *notifier);
  * or 0 if none is behind by more than ALERT_CLOCK_TOLERANCE_MS. */
 int64_t notifier_clock_lag_ms(const struct notifier *notifier);
 
+/* Likewise returns how far the fastest one is ahead. */
+int64_t notifier_clock_lead_ms(const struct notifier *notifier);
+
 /* Reports that a suspension has just ended, so the next statuses may be old. */
 void notifier_resumed(struct notifier *notifier, struct wire_time wall);
 

@@ -76,7 +76,7 @@ static void summarize_peers(struct notifier *notifier)
 {
     struct sender_order *order = &notifier->order;
     size_t unresponsive = 0;
-    order->clock_lag_ms = 0;
+    order->clock_lag_ms = order->clock_lead_ms = 0;
     for (size_t i = 0; i < order->peers_count; i++) {
         const struct sender_peer *peer = &order->peers[i];
         if (peer->state == SENDER_PEER_UNRESPONSIVE)
@@ -88,6 +88,8 @@ static void summarize_peers(struct notifier *notifier)
         if (is_responsive(peer) && peer->clock_lag_ms > ALERT_CLOCK_TOLERANCE_MS &&
             peer->clock_lag_ms > order->clock_lag_ms)
             order->clock_lag_ms = peer->clock_lag_ms;
+        if (peer->clock_lag_ms < -ALERT_CLOCK_TOLERANCE_MS)
+            order->clock_lead_ms = max_i64(order->clock_lead_ms, -peer->clock_lag_ms);
     }
     alert_store_set_clock_lag(notifier->alerts, order->clock_lag_ms);
     gauge_set(&notifier->stats.unresponsive_peers, (double)unresponsive);

@@ -924,6 +924,46 @@ static void late_log_entry_makes_an_outcome_unknown_only_with_a_slow_clock(void 
     }
 }
 
+/* An incident begins at 19m. At 20m, a log entry arrives, as it does at a replica with an empty
+ * disk. If a peer's clock is ten minutes ahead, one that is dated 19m30s or 25m may have been
+ * written before the incident. One that is dated 20m or 30m is new by one of the two clocks. */
+static void entry_that_a_fast_clock_may_have_written_earlier_is_no_evidence(void **state)
+{
+    (void)state;
+    const struct sender_member pair[] = { { .name = STR("local"), .sends_status = true },
+                                          { .name = STR("peer"), .sends_status = true } };
+    static const struct {
+        const char *dated;
+        int64_t lead_s;
+        bool is_notified;
+    } cases[] = { { "19m30s", 0, true },
+                  { "19m30s", 600, false },
+                  { "25m", 600, false },
+                  { "20m", 600, true },
+                  { "30m", 600, true } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        reset_fixture();
+        enable_history();
+        CONFIGURE(.group_by = "[alertname]", .group_wait = "5m", .group_interval = "5m");
+        alert_fixture_peers(&replica, &(struct sender_members){ .v = pair, .n = 2 },
+                            /*settled=*/true);
+        run_until("19m");
+        FIRE("alertname=A", .ends_at = "21m");
+        run_until("20m");
+
+        struct buf status = { 0 };
+        const wall_ms clock = unix_ms_at("20m") + 1000 * cases[i].lead_s;
+        sender_status_encode(&status,
+                             &(struct sender_status){ .name = STR("peer"), .clock = clock });
+        SEND_EVENT(.kind = DISPATCH_STATUS, .status = buf_view(&status));
+        buf_deinit(&status);
+        PEER_NOTIFIES(.group_key = GROUP_OF_A, .at = cases[i].dated, .firing = { "alertname=A" });
+        run_until("1h");
+
+        EXPECT_OUTCOMES(.notified = cases[i].is_notified, .unknown = !cases[i].is_notified);
+    }
+}
+
 /* DISPATCH_PAUSED reports that the process was frozen. No peer can have paged in that time, so the
  * alert has certainly ended before its first notification. */
 static void suspension_without_peers_leaves_the_outcome_known(void **state)
@@ -1456,6 +1496,7 @@ int main(void)
         TEST(flap_between_two_flushes_continues_the_incident),
         TEST(outcome_is_unknown_if_a_peer_entry_may_have_been_missed),
         TEST(late_log_entry_makes_an_outcome_unknown_only_with_a_slow_clock),
+        TEST(entry_that_a_fast_clock_may_have_written_earlier_is_no_evidence),
         TEST(suspension_without_peers_leaves_the_outcome_known),
         TEST(restart_and_reload_count_nothing_twice),
         TEST(outcome_of_an_earlier_incident_is_not_restored_for_a_new_one),
