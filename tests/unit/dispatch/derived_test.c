@@ -791,6 +791,22 @@ static void restarted_steps_do_not_repeat_the_page_of_a_peer(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "16m30s", .to = "secondary", .firing = "a" });
 }
 
+/* The alert has fired since 0s. A peer that was cut off paged at 30s and then lost its disk, so this
+ * replica never learns of that. It is first sent the alert at 3m. */
+static void steps_count_from_the_next_page_if_the_record_of_the_first_is_lost(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_wait = "30s", .group_interval = "1h",
+              .escalation = SECONDARY_AFTER_10M_TERTIARY_AFTER_20M);
+    run_until("3m");
+
+    FIRE("name=a", .starts_at = "0s");
+    run_until("14m");
+
+    EXPECT_NEW_NOTIFICATIONS({ .at = "3m", .to = "primary", .firing = "a" },
+                             { .at = "13m", .to = "secondary", .firing = "a" });
+}
+
 /* The secondary rejects the first escalation step at 10m30s, and a silence postpones the second at
  * 20m30s. The flush that the reload causes must still retry the first step. */
 static void reached_step_is_still_delivered_after_a_postponement(void **state)
@@ -1243,6 +1259,7 @@ int main(void)
         TEST(steps_that_fall_due_together_are_batched),
         TEST(new_incident_repeats_a_step_whose_resolution_was_muted),
         TEST(restarted_steps_do_not_repeat_the_page_of_a_peer),
+        TEST(steps_count_from_the_next_page_if_the_record_of_the_first_is_lost),
         TEST(reached_step_is_still_delivered_after_a_postponement),
         TEST(notification_of_a_step_describes_the_escalation),
         TEST(step_has_a_due_time_from_first_flush_until_resolution),
