@@ -116,14 +116,15 @@ struct sender_pool {
 
 static const struct metric_desc metrics[] = {
     METRIC_VEC(COUNTER, struct pool_stats, failures, "tocsin_sender_failures_total",
-               "Times that a sender process ended unexpectedly or could not be started.", "reason"),
+               "Times that a delivery process ended unexpectedly or could not be started.",
+               "reason"),
     METRIC_VEC(COUNTER, struct pool_stats, failed_attempts, "tocsin_sender_failed_attempts_total",
-               "Notification attempts that failed because their sender process failed.",
+               "Notification attempts that failed because their delivery process failed.",
                "integration,receiver"),
     METRIC(COUNTER, struct pool_stats, shed_attempts, "tocsin_sender_shed_attempts_total",
            "Attempts to slow receivers that were interrupted and queued again to free memory."),
     METRIC(GAUGE, struct pool_stats, processes, "tocsin_sender_processes",
-           "Running sender processes: one, up to two more after a failure, and one for tests."),
+           "Running delivery processes: one, up to two more after a failure, and one for tests."),
 };
 
 /* Arms a timer, unless it is already armed. */
