@@ -188,6 +188,8 @@ def test_restart_unblocks_endpoint_that_refuses_old_samples():
     store_sample(sender, "current")
     wait_for("the new sample", lambda: gateway.store.everything("current"), deadline=120, every=0.5)
     assert time.monotonic() - restarted_at >= 60
+    # A probe can bring the new sample before the second old request is given up.
+    wait_for("both losses", lambda: metric(sender.port, FAILED) >= 2)
     assert metric(sender.port, FAILED) == 2
     assert sender.output().count("Dropped samples that the remote write endpoint refuses") == 1
 
