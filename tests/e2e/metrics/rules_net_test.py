@@ -239,9 +239,9 @@ def test_alert_ending_while_pending_everywhere_resolves_promptly():
 
 def test_restarted_replica_learns_which_peers_fire_an_alert(end=RuleNode.stop):
     """All replicas fire an alert. One restarts, and its rule then resolves because its scrapes
-    fail. It must know that its peers still fire the alert, although they will not resend it for
-    minutes, and must not notify a resolution."""
-    with cluster(pending="0s") as c:
+    fail for longer than the grace. It must know that its peers still fire the alert, although they
+    will not resend it for minutes, and must not notify a resolution."""
+    with cluster("--rules.alert.missing-data-grace=3s", pending="0s") as c:
         first = c.nodes[0]
         TargetHandler.event, TargetHandler.hidden_from = "blind", ()
         wait_for(
