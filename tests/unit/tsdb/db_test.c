@@ -263,8 +263,10 @@ static void reused_appender_allocates_nothing_and_frees_large_buffers(void **sta
     for (int i = 0; i < 100; i++)
         assert_int_equal(write_batch(b, i ? 10 : 10000, /*with_histogram=*/true), 0);
 
-    /* The buffers of a very large batch are freed, so the next batch allocates again. */
+    /* The buffers of a very large batch serve another one, and are freed after a small one. */
     write_batch(b, 40000, /*with_histogram=*/false);
+    assert_int_equal(write_batch(b, 40000, /*with_histogram=*/false), 0);
+    write_batch(b, 1, /*with_histogram=*/false);
     assert_true(write_batch(b, 1, /*with_histogram=*/false) > 0);
     tsdb_builder_abandon(b);
     memfs_free(fs);
