@@ -59,6 +59,8 @@ EXCUSED = [
         "a call in the next argument fills the array",
     ),
     ("ctuuninitvar", "io/sandbox/fd_passing.c", "recvmsg() fills it"),
+    ("AssignmentIntegerToAddress", "base/json/plain_int.h", "cppcheck takes a vector for an array"),
+    ("charLiteralWithCharPtrCompare", "base/json/plain_int.h", "the same"),
     ("incorrectStringBooleanError", "", "ASSERT(!text) states why a line is unreachable"),
     (
         "incorrectLogicOperator",

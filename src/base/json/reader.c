@@ -464,14 +464,15 @@ bool jr_member(struct json_reader *r, struct str *key)
 static inline bool take_plain_string(struct str text, size_t *at, char separator, struct str *s)
 {
     size_t start = *at;
-    if (text.n - start < sizeof ", \"\"" || (separator && text.p[start++] != separator))
+    if (text.n - start < sizeof ", \"\"" || (separator && text.p[start] != separator))
         return false;
+    start += separator != 0;
     start += text.p[start] == ' ';
-    if (text.p[start++] != '"')
+    if (text.p[start] != '"')
         return false;
 
-    const size_t end = plain_end(text, start);
-    *s = str_of(text.p + start, end - start);
+    const size_t end = plain_end(text, start + 1);
+    *s = str_of(text.p + start + 1, end - start - 1);
     *at = end + 1;
     return end < text.n && text.p[end] == '"';
 }

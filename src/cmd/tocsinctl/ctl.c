@@ -357,7 +357,7 @@ static bool read_features(struct ctl *ctl)
     const bool is_check = command_line_leaf(ctl->line) == &check_files_command;
     if (is_check && !read_server_variables(ctl))
         return false;
-    if (is_check && !features_parse(&(struct features){}, ctl->flags.enable_features, &ctl->err))
+    if (is_check && !features_parse(&(struct features){ 0 }, ctl->flags.enable_features, &ctl->err))
         return err_wrap(&ctl->err, "error parsing the feature flag list");
 
     bool classic = false, utf8 = false;

@@ -2,8 +2,8 @@
  *
  * Service discovery finds the Alertmanagers. Each one has a queue and at most one request in
  * flight, with up to `batch` alerts. A failed request is not retried. Its alerts are counted as
- * dropped, and the rules resend them later. Alerts that precede the first result of a discovery wait
- * for it.
+ * dropped, and the rules resend them later. Alerts that precede the first result of a discovery
+ * wait for it.
  *
  * An Alertmanager that is still configured after a reload keeps its queue. One that was removed
  * still receives the alerts that are already queued.
