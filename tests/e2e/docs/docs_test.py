@@ -46,7 +46,7 @@ NOT_RUN = {
     "./dev bench alerting --alertmanager=PATH": "takes eleven minutes",
     "./dev bench storm --alertmanager=PATH --pod --alerts=25000": "takes ten minutes",
     "./dev chaos --timers default --seeds 914201-914216 --jobs 16 --alertmanager=PATH --prometheus=PATH": "takes 70 minutes; upstream_comparison_test runs a few seeds",
-    "./dev bench wide --alertmanager=PATH --prometheus=PATH --rounds 2 --min-ms 50 --seed 41907": "takes a quarter of an hour",
+    "./dev bench wide --alertmanager=PATH --prometheus=PATH --rounds 2 --min-ms 50 --seed 270110": "takes a quarter of an hour",
     "./dev release": "builds everything twice more; release_test packs the build at hand",
     "tar -xzf tocsin-0.1.0-linux-amd64.tar.gz": "release_test unpacks one and starts it through such a link",
     "ln -s tocsin-0.1.0-linux-amd64/bin/tocsin alertmanager": "as above",
