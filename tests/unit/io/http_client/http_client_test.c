@@ -6,6 +6,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/minmax.h"
 #include "io/net/tls_verify.h"
 #include "io/os/fs_posix.h"
 #include "unit/io/http_client/http_client_fixture.h"
@@ -1056,14 +1057,20 @@ static void tls_settings_cost_no_descriptors_besides_their_connections(void **st
     use_trusted_https_server(TLS_CLIENT_AUTH_NONE);
     const struct str ca = config.tls_config.ca;
     assert_200_ok(GET(server_url("/"), .config = &config));
-    const size_t before = count_descriptors();
+
+    /* The server briefly has further descriptors while it probes its workers. */
+    size_t before = SIZE_MAX;
+    for (int i = 0; i < 10; i++) {
+        loop_run_once(loop, /*timeout_ms=*/10);
+        before = min_size(before, count_descriptors());
+    }
 
     /* This process has both ends of each connection, and the second round reuses them. */
     for (size_t i = 0; i < 2 * SETTINGS; i++) {
         config.tls_config.ca = FORMAT("# Job %zu\n%.*s", i % SETTINGS, STR_ARG(ca));
         assert_200_ok(GET(server_url("/"), .config = &config));
     }
-    assert_int_equal(count_descriptors(), before + 2 * SETTINGS);
+    RUN_LOOP_UNTIL(loop, count_descriptors() == before + 2 * SETTINGS);
 }
 
 static void equal_authorities_are_parsed_once(void **state)
