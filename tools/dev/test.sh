@@ -77,10 +77,10 @@ run_part() {
     run_ctest "$1" "$2" -L "$(labels_of "$2")" "${selection[@]}"
 }
 
-# run_beside FOREGROUND BACKGROUND runs two commands at once, the second at the lowest priority. A
-# pipeline waits for both, and Ctrl-C reaches both.
+# run_beside FOREGROUND BACKGROUND [NICENESS] runs two commands at once, the second by default at the
+# lowest priority. A pipeline waits for both, and Ctrl-C reaches both.
 run_beside() {
-    { $1 >&3 | { renice -n 19 "$BASHPID" >/dev/null && $2; }; } 3>&1
+    { $1 >&3 | { renice -n "${3:-19}" "$BASHPID" >/dev/null && $2; }; } 3>&1
 }
 
 run_default_tier() {
@@ -93,7 +93,7 @@ run_default_tier() {
 
 # A step of the gate and of --all is one part of one preset. The steps run in two lanes:
 #
-#   foreground  The parts with deadlines, one after another and cheapest first.
+#   foreground  The parts with deadlines, cheapest first.
 #   background  The builds and then the offline parts, at the lowest priority. They use the CPU time
 #               that the foreground leaves while it waits for timers.
 #
@@ -120,6 +120,12 @@ run_step() {
 run_foreground() {
     local preset
     run_step dev format
+    if [ "$tier" = --gate ]; then
+        # The gate's tests of the optimized build mostly wait, but have the tighter deadlines.
+        run_step dev unit
+        run_beside "run_step release e2e" "run_step dev e2e" 5
+        return
+    fi
     for preset in "${presets[@]}"; do
         run_step "$preset" unit
         run_step "$preset" e2e

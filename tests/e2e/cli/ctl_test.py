@@ -770,6 +770,7 @@ def test_tocsinctl_invoked_as_amtool_behaves_as_amtool():
     assert code == 0 and out.startswith("usage: amtool "), out
 
 
+@pytest.mark.extended
 def test_every_tocsinctl_command_supports_every_form_of_help():
     def commands(path):
         """Checks the help of a command and its subcommands, and returns the number of leaves."""

@@ -37,6 +37,7 @@ def contents(directory):
     }
 
 
+@pytest.mark.extended
 def test_examples_and_starter_rules_pass_the_strict_check():
     check_strictly(ROOT + "/config")
     assert "1 rule test file, 1 routing test file" in check_strictly(ROOT + "/deploy/starter")

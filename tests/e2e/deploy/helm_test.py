@@ -318,6 +318,7 @@ def start(container, files):
     return process, web
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("shape", [s for s in SHAPES if s != "sharded-bucket"])
 def test_every_container_starts_with_its_arguments(shape):
     """The variant `roles` includes all containers of `sharded-bucket`."""

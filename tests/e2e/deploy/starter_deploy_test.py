@@ -18,6 +18,8 @@ import pytest
 from crash_lib import find_crashes
 from harness.base import TOCSIN, TOCSINCTL, free_port, run, wait_for
 
+pytestmark = pytest.mark.extended
+
 A, B = "127.0.0.1", "127.0.0.2"
 STUBS = pathlib.Path(__file__).with_name("stubs")
 RULES = "groups: [{name: db, rules: [{alert: Extra, expr: up > 1}]}]\n"

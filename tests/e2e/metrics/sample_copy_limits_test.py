@@ -16,7 +16,7 @@ from harness.sample_copy_lib import (
     rule_file,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.extended, pytest.mark.slow]
 
 STALL_S = 120
 

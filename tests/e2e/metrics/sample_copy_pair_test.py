@@ -11,7 +11,7 @@ import pytest
 from harness.base import Server
 from harness.sample_copy_lib import Replica, Shard, eventually, replica_with_history
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.extended, pytest.mark.slow]
 
 
 def shard_with_alertmanager(rules, flags=()):

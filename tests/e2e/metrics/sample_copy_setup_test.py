@@ -21,7 +21,7 @@ from harness.sample_copy_lib import (
     write_history,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.extended, pytest.mark.slow]
 
 NET = "10.231.47"
 PASSWORD_WARNING = "Passwords do not protect the gRPC port"

@@ -20,7 +20,7 @@ from harness.sample_copy_lib import (
     rule_file,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.extended, pytest.mark.slow]
 
 RULES = [
     {"record": "recent", "expr": "vector(1)"},

@@ -800,6 +800,7 @@ def wait_for_grpc(port):
     wait_for("gRPC", lambda: grpc_status(port, GRPC_HEALTH) is not None, deadline=DEADLINE)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "deployment", ["prometheus", "combined", "query", "rule", "store", "sidecar"]
 )
