@@ -194,7 +194,7 @@ size_t dispatch_groups_count(const struct dispatch *dispatcher);
 
 /* Returns the next flush time of the group with these labels at the route. It is in the past while
  * the group is due or being flushed. Returns MONO_NEVER if there is no such group or the route
- * belongs to an older tree. */
+ * belongs to an older tree. A member is flushed with its owner, even if it has no group yet. */
 mono_ms dispatch_next_flush(const struct dispatch *dispatcher, const struct route *route,
                             fingerprint group_labels);
 

@@ -671,9 +671,13 @@ mono_ms dispatch_next_flush(const struct dispatch *dispatcher, const struct rout
                             fingerprint group_labels)
 {
     const struct group *group = dispatch_group_find(dispatcher, route, group_labels);
+    const mono_ms with_owner = route->kind == ROUTE_MEMBER
+                                   ? dispatch_next_flush(dispatcher, route->owner, group_labels)
+                                   : MONO_NEVER;
     if (!group)
-        return MONO_NEVER;
-    return group->state == GROUP_WAITING ? timer_deadline(&group->timer) : group->tick;
+        return with_owner;
+    return mono_min(with_owner,
+                    group->state == GROUP_WAITING ? timer_deadline(&group->timer) : group->tick);
 }
 
 bool dispatch_group_report(struct dispatch *dispatcher, const struct group *group,

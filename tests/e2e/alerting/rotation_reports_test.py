@@ -3,6 +3,7 @@ docs/guides/on-call.md and docs/reference/roles.md."""
 
 import json
 import pathlib
+import re
 import time
 
 from harness.access_lib import ACCESS, bearer, client
@@ -99,3 +100,31 @@ def test_reports_count_a_member_only_for_the_rotation_that_paged():
     server.restart()
     server.wait_ready()
     check()
+
+
+def page_with_rare_flushes():
+    """Returns a server that has paged ann, and whose group is not flushed again for an hour."""
+    sink = Sink()
+    route = {"matchers": ["alertname=Slow"], "receiver": "oncall", "group_interval": "1h"}
+    server = Server(team_config(sink.url, routes=[route]))
+    post_alerts(server.port, alert("Slow", starts=time.time(), ends=time.time() + 7200))
+    wait_for("the page", lambda: "ann/webhook[0] was notified" in why(server))
+    return server
+
+
+def why(server):
+    return ctl(server, "alert", "why", "Slow")
+
+
+def test_why_foresees_a_step_to_a_rotation_before_the_next_flush():
+    report = why(page_with_rare_flushes())
+    due = re.search(r"step 1 to secondary after 15m; due at (.*)", report)[1]
+    assert f"the alert escalates to secondary at {due}." in report
+
+
+def test_why_says_that_a_new_member_waits_for_the_next_flush():
+    server = page_with_rare_flushes()
+    add_override(server, "cem")
+    report = why(server)
+    flush = re.search(r"; next flush at (.*)", report)[1]
+    assert f"The group for cem is waiting for its next flush at {flush}." in report
