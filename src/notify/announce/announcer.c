@@ -256,8 +256,20 @@ static bool knows(struct announcer *announcer, const struct notify_known *known,
     return notify_known_has(known, labels_nflog_hash(announce_labels(announcer, name, silence)));
 }
 
-/* A change from before the start counts only if the log shows that the subscriber has been served
- * in this way. Otherwise it is new, or an earlier version has announced the change. */
+/* Returns the index of the first change that would be in the log if it had been sent. Before that,
+ * the subscriber was new, or an earlier version has announced the changes. */
+static size_t first_traceable(struct announcer *announcer, const struct notify_known *known,
+                              struct changes changes)
+{
+    if (!known->notified_at)
+        return changes.n;
+    for (size_t i = 0; i < changes.n; i++)
+        if (knows(announcer, known, announce_name(announcer, &changes.v[i]), changes.v[i].silence))
+            return i;
+    return 0;
+}
+
+/* A change from before the start counts only if the log shows that it has not been sent. */
 static void add_changes(struct announcer *announcer, const struct notify_receiver *subscriber,
                         struct changes changes)
 {
@@ -269,11 +281,13 @@ static void add_changes(struct announcer *announcer, const struct notify_receive
     while (first > 0 &&
            !knows(announcer, &known, ANNOUNCE_MANY_CHANGES, changes.v[first - 1].silence))
         first--;
+    const struct silence_change *traceable =
+        changes.v + first_traceable(announcer, &known, changes);
     for (const struct silence_change *change = changes.v + first; change < changes.v + changes.n;
          change++) {
         const struct silence *silence = change->silence;
         if (subscriber->announce->includes[kind_of(silence)] &&
-            (known.notified_at ||
+            (change >= traceable ||
              wire_time_to_ms(silence->updated_at) >= announcer->watched_from) &&
             announce_may_concern(announcer, subscriber->announce, silence) &&
             !knows(announcer, &known, announce_name(announcer, change), silence))

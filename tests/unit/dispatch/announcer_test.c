@@ -164,6 +164,27 @@ static void burst_is_one_message_for_each_minute([[maybe_unused]] void **state)
     assert_int_equal(attempts_to("secondary"), 2);
 }
 
+/* An earlier version has announced the first silence, which left no trace in the log. */
+static void later_restart_does_not_announce_changes_from_before_the_upgrade(
+    [[maybe_unused]] void **state)
+{
+    silence_for("job=earlier", "1d");
+    run_until("1s");
+    start(EVERYTHING);
+    silence_for("job=sent", "1d");
+    run_until("1m");
+    silence_for("job=unsent", "1d");
+    run_until("1m1s");
+    assert_int_equal(attempts_to("secondary"), 1);
+
+    recreate_dispatcher();
+    start(EVERYTHING);
+    run_until("1h");
+    assert_int_equal(attempts_to("secondary"), 2);
+    assert_int_equal(last_to("secondary")->alerts_count, 1);
+    expect_item("SilenceCreated", "unsent");
+}
+
 static void restart_announces_only_what_is_recent_and_unsent([[maybe_unused]] void **state)
 {
     silence_for("job=earlier", "1d");
@@ -273,6 +294,7 @@ int main()
         TEST(alerts_are_counted_at_the_time_of_the_change),
         TEST(nothing_mutes_an_announcement),
         TEST(burst_is_one_message_for_each_minute),
+        TEST(later_restart_does_not_announce_changes_from_before_the_upgrade),
         TEST(restart_announces_only_what_is_recent_and_unsent),
         TEST(broken_subscriber_is_retried_for_a_limited_time),
         TEST(hand_over_reaches_both_members_and_the_team),
