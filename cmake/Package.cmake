@@ -26,12 +26,20 @@ install(CODE "
   string(REGEX REPLACE \"^/usr$\" \"\" root \"\${CMAKE_INSTALL_PREFIX}\")
   file(INSTALL ${PROJECT_SOURCE_DIR}/deploy/debian/default DESTINATION \${root}/etc/default RENAME tocsin)
   file(INSTALL ${PROJECT_SOURCE_DIR}/config/alertmanager.yml DESTINATION \${root}/etc/tocsin RENAME tocsin.yml)")
-install(FILES README.md deploy/debian/copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(FILES README.md ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md LICENSE SECURITY.md deploy/debian/copyright
+  DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(CODE "execute_process(COMMAND gzip -9nc ${PROJECT_SOURCE_DIR}/CHANGELOG.md OUTPUT_FILE ${PROJECT_BINARY_DIR}/changelog.gz)")
 install(FILES ${PROJECT_BINARY_DIR}/changelog.gz DESTINATION ${CMAKE_INSTALL_DOCDIR})
-install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/manual FILES_MATCHING PATTERN "*.md" PATTERN "*.png" PATTERN "*.yaml" PATTERN "*.json")
+install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/manual FILES_MATCHING PATTERN "*.md" PATTERN "*.png" PATTERN "*.svg" PATTERN "*.yaml" PATTERN "*.json")
+# The pages link to the manual and name the examples by their paths in the repository.
+file(CREATE_LINK manual ${PROJECT_BINARY_DIR}/generated/docs SYMBOLIC)
+install(FILES ${PROJECT_BINARY_DIR}/generated/docs DESTINATION ${CMAKE_INSTALL_DOCDIR})
+foreach(examples config deploy/helm/shapes deploy/kube-prometheus-stack deploy/starter/proxy)
+  install(DIRECTORY ${examples}/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/${examples}
+    FILES_MATCHING REGEX "[.](cfg|tmpl|ya?ml)$")
+endforeach()
 install(DIRECTORY deploy/mixin DESTINATION ${CMAKE_INSTALL_DOCDIR} FILES_MATCHING PATTERN "*.yml" PATTERN "*.json")
-install(DIRECTORY deploy/starter DESTINATION ${CMAKE_INSTALL_DOCDIR} FILES_MATCHING PATTERN "*.yml")
+install(DIRECTORY deploy/starter DESTINATION ${CMAKE_INSTALL_DOCDIR} FILES_MATCHING PATTERN "*.yml" PATTERN proxy EXCLUDE)
 
 # The man pages are generated from the programs' flag tables at install time, so they are always up
 # to date.

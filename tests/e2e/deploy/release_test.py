@@ -143,6 +143,24 @@ def test_debian_package_contains_the_expected_files():
         output_of("sh", "-n", f"{root}/DEBIAN/{script}")
 
 
+def test_packaged_manual_has_the_pages_and_examples_that_it_names():
+    root = scratch()
+    output_of("dpkg-deb", "--extract", package(), root)
+    doc = Path(root, "usr/share/doc/tocsin")
+    pages = [doc / name for name in ("README.md", "CHANGELOG.md", "SECURITY.md")]
+    pages += [page for page in doc.glob("docs/**/*.md") if "developers" not in page.parts]
+
+    named = set()
+    for page in pages:
+        text = page.read_text("utf-8")
+        named |= {page.parent / link for link in re.findall(r"\]\(([\w./-]+)[#)]", text)}
+        named |= {doc / path for path in re.findall(r"`((?:config|deploy)/[\w./-]+)`", text)}
+    # The chart is a file of the release. Compose and kustomize use a checkout.
+    elsewhere = [doc / "deploy" / name for name in ("helm/tocsin", "compose", "kubernetes")]
+    assert doc / "config/on-call.tmpl" in named
+    assert not [p for p in named if not p.exists() and not any(map(p.is_relative_to, elsewhere))]
+
+
 @pytest.mark.long
 def test_packaged_chart_equals_its_source():
     charts = (*artifacts("archive", ".tgz"), ROOT + "/deploy/helm/tocsin")
