@@ -8,13 +8,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     constexpr wall_ms NOW = 1'800'000'000'000;
-    uint8_t secrets[2 * MAC_KEY_BYTES] = { 1 };
+    uint8_t secrets[2 * MAC_KEY_BYTES] = { 2 };
     struct ack_link_keys keys = { .lock = MUTEX_INIT, .keys = { secrets, sizeof secrets } };
     struct ack_link_claim claim;
     struct http_request request = { .query = str_of((const char *)data, size) };
     const bool is_forged = ack_page_verify(&request, &keys, NOW, &claim);
     ASSERT(!is_forged);
 
+    /* Sign with other keys, because libFuzzer copies the valid query from the comparison below. */
+    secrets[0] = 1;
     struct buf valid = {}, changed = {};
     buf_c(&valid, ACK_LINK_PARAMETER "=");
     const bool is_signed = ack_link_sign(&keys, (struct ack_link_claim){ size, NOW }, &valid);
