@@ -32,7 +32,7 @@ endforeach()
 
 # A test records its priority, and then runs the file of its name, if there is one.
 STEP = 'echo "$1 $(nice)" >>ran\n[ ! -e "$1" ] || . "./$1"\n'
-FOREGROUND = ["dev-format", "dev-unit", "dev-e2e", "release-e2e", "dev-timed"]
+FOREGROUND = ["dev-format", "dev-unit", "release-e2e", "dev-timed"]
 BACKGROUND = ["dev-lint", "release-sim"]
 
 
@@ -71,9 +71,13 @@ def dev_test(tree, *arguments):
 def test_offline_steps_run_beside_the_others_at_the_lowest_priority(tree):
     (tree / "dev-unit").write_text("".join(map(waits_for, BACKGROUND)))
     (tree / "release-sim").write_text(waits_for("release-e2e") + "! grep -q dev-timed ran\n")
+    (tree / "dev-e2e").write_text(waits_for("release-e2e") + "! grep -q dev-timed ran\n")
+    (tree / "release-e2e").write_text(waits_for("dev-e2e"))
 
     code, out, started = dev_test(tree, "--gate")
     assert code == 0 and out.endswith("\n7 passed, 0 failed\n"), out
+    assert list(started).index("dev-e2e") > list(started).index("dev-unit")
+    assert started.pop("dev-e2e") == "5"
     assert [name for name in started if name not in BACKGROUND] == FOREGROUND
     assert {started[name] for name in BACKGROUND} == {"19"}
     assert {started[name] for name in FOREGROUND} == {str(os.nice(0))}
